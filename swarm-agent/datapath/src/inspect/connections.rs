@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use swarm_abi::conntrack::{tcp_state, timeout};
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
@@ -155,7 +156,14 @@ const MAPS: [(Kind, [&str; 2]); 3] = [
     (Kind::Outbound, [names::NAT_FLOWS, names::NAT_UNCONFIRMED]),
 ];
 
-/// All connections, ordered by kind and destination.
+/// Whether a flow is only kept for late packets. A closed connection is listed for a few seconds, so
+/// that a reader who follows the list sees short ones.
+fn is_over(flow: &FlowEntry, now_s: u32) -> bool {
+    const LISTED_S: u32 = 3;
+    tcp_state::is_closed(flow.value.state) && timeout::idle_s(flow.value.seen_s, now_s) > LISTED_S
+}
+
+/// All connections, ordered by kind and destination. Closing ones come last, where a limit cuts.
 pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreError> {
     let now_s = syscall::monotonic_s();
     let own = maps.entries::<LocalAddresses>()?;
@@ -171,6 +179,9 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
     for (kind, of_kind) in MAPS {
         for map in of_kind {
             maps.for_each_flow(map, &mut |half| {
+                if is_over(&half, now_s) {
+                    return;
+                }
                 let flow = Connection::of(kind, &half, &own, &published, now_s);
                 match sockets.get(&(flow.client, flow.original)) {
                     // The socket's connection was moved to another backend.
@@ -182,7 +193,15 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
             })?;
         }
     }
-    found.sort_unstable_by_key(|one| (one.kind, one.original, one.translated, one.client));
+    found.sort_unstable_by_key(|one| {
+        (
+            one.state == State::Closing,
+            one.kind,
+            one.original,
+            one.translated,
+            one.client,
+        )
+    });
     Ok(found)
 }
 
@@ -218,6 +237,20 @@ mod tests {
         };
         let (entry, published) = (FlowEntry { key, value }, [(port, target)].into());
         Connection::of(Kind::Published, &entry, &own, &published, 100)
+    }
+
+    #[test]
+    fn a_closed_connection_leaves_the_list_and_a_half_closed_one_stays() {
+        let mut flow = FlowEntry::default();
+        for (state, idle_s, expected) in [
+            (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, 2, false),
+            (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, 4, true),
+            (FLOW_RST, 4, true),
+            (FLOW_FIN_FORWARD, 200, false),
+        ] {
+            flow.value.state = FLOW_REPLIED | state;
+            assert_eq!(is_over(&flow, idle_s), expected, "{state} {idle_s}");
+        }
     }
 
     #[test]

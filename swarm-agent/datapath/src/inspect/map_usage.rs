@@ -66,6 +66,17 @@ impl ForEachTable for Count<'_> {
     }
 }
 
+/// Counts the flows in a part of the flow table.
+pub(crate) fn of_flows(maps: &KernelMaps, map: &'static str) -> Result<MapUsage, StoreError> {
+    let (entries, evicted) = maps.flow_counts(map)?;
+    Ok(MapUsage {
+        map,
+        entries,
+        capacity: maps.flow_capacity(map)?,
+        evicted,
+    })
+}
+
 /// Counts the entries of all maps that can get full.
 pub(crate) fn read(maps: &KernelMaps) -> Result<UsageTable, StoreError> {
     let usage = Vec::new();
@@ -73,13 +84,7 @@ pub(crate) fn read(maps: &KernelMaps) -> Result<UsageTable, StoreError> {
     count.visit_all()?;
     let mut usage = count.usage;
     for map in names::FLOWS {
-        let (entries, evicted) = maps.flow_counts(map)?;
-        usage.push(MapUsage {
-            map,
-            entries,
-            capacity: maps.flow_capacity(map)?,
-            evicted,
-        });
+        usage.push(of_flows(maps, map)?);
     }
     for (map, entries, capacity) in maps.edge_usage()? {
         usage.push(MapUsage {

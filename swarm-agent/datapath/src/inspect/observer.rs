@@ -9,7 +9,7 @@ use swarm_agent_core::datapath::DesiredMaps;
 
 use crate::error::DataPathError;
 use crate::inspect::connections::{self, Connection};
-use crate::inspect::map_usage::{self, UsageTable};
+use crate::inspect::map_usage::{self, MapUsage, UsageTable};
 use crate::maps::counters::Counters;
 use crate::maps::kernel::KernelMaps;
 use crate::maps::store::{MapStore as _, read_all};
@@ -65,6 +65,11 @@ impl Observer {
     /// How full the maps are.
     pub fn map_usage(&self) -> Result<UsageTable, DataPathError> {
         Ok(map_usage::read(&self.maps)?)
+    }
+
+    /// How full one part of the flow table is.
+    pub fn flow_usage(&self, map: &'static str) -> Result<MapUsage, DataPathError> {
+        Ok(map_usage::of_flows(&self.maps, map)?)
     }
 
     /// How many plans have been applied.

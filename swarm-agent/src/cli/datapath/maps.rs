@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use swarm_abi::Addr;
+use swarm_abi::{Addr, maps::names::ESTABLISHED};
 use swarm_agent_datapath::{Counters, Dump};
 
 use crate::{
@@ -23,6 +23,11 @@ pub(super) fn counters(options: &Options) -> anyhow::Result<()> {
 pub(super) fn show(options: &Options) -> anyhow::Result<()> {
     let Inspector { observer, names } = Inspector::open(options)?;
     let mut text = Dump(&observer.contents()?).to_string();
+    writeln!(text, "established flows (--conntrack-max)")?;
+    for map in ESTABLISHED {
+        let usage = observer.flow_usage(map)?;
+        writeln!(text, "  {map} {} of {}", usage.entries, usage.capacity)?;
+    }
     let services = names.numbers(&observer)?;
     writeln!(text, "service names ({})", services.len())?;
     for (number, on) in services {

@@ -219,7 +219,7 @@ fn add_map_usage(fills: &UsageTable, metrics: &mut Metrics) {
     metrics.add(
         Kind::Gauge,
         "swarm_datapath_map_evicted",
-        "Conntrack entries evicted so far; established connections are never evicted",
+        "Conntrack entries evicted while they waited for a packet; established connections are never evicted",
         fills
             .0
             .iter()
