@@ -267,7 +267,7 @@ pub(crate) struct Options {
         long,
         global = true,
         env = "SWARM_IDLE_CONNECTION_HOURS",
-        default_value = "24",
+        default_value = "120",
         value_name = "HOURS",
         value_parser = |text: &str| count_of("h", text, 1..=8760)
     )]
