@@ -1,6 +1,7 @@
 //! Two releases in one swarm, with the binaries of both: a rolling upgrade, and what an older
 //! binary may not do after it.
 
+mod flow_table;
 mod placement;
 mod programs;
 mod state;
