@@ -1,12 +1,11 @@
 //! Source-port collisions: the replies of a new flow must not have the 5-tuple of another flow's.
 
 use swarm_abi::conntrack::table::Way;
-use swarm_abi::conntrack::timeout;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::Flow;
 
 use super::ct_scratch::found;
-use super::{Kind, table, track};
+use super::{Kind, establish, table};
 use crate::global::global;
 use crate::packet::Packet;
 use crate::scratch::Context;
@@ -25,7 +24,7 @@ pub fn remove_previous(cx: &mut Context) {
 #[global(supersede_flow)]
 fn supersede(cx: &mut Context) {
     if cx.ct.found.way.is_established() {
-        track::close(cx);
+        establish::close(cx);
     }
     if found(cx).is_some_and(|flow| load!(flow.proto) == ipproto::UDP && !flow.is_forwarded()) {
         cx.ct.found.change(cx.ct.found.way.superseded());
@@ -39,7 +38,7 @@ fn supersede(cx: &mut Context) {
 #[global(remove_flow)]
 pub fn remove(cx: &mut Context) {
     if cx.ct.found.way.is_established() {
-        track::close(cx);
+        establish::close(cx);
     }
     table::remove(&mut cx.ct.found);
 }
@@ -54,24 +53,8 @@ pub fn forget(cx: &mut Context, kind: Kind) {
 /// The flow whose replies have the 5-tuple that those of the new flow would have.
 #[inline(always)]
 pub fn rival(cx: &mut Context, kind: Kind) -> Option<&'static Shared<Flow>> {
-    find_rival(cx, kind).then(|| cx.ct.rival.flow())?
-}
-
-#[global]
-fn find_rival(cx: &mut Context, kind: Kind) -> bool {
     cx.ct.write_reply_key();
-    table::find(&cx.ct.other.key, kind, &mut cx.ct.rival)
-}
-
-/// Frees the reply key of the new flow. Returns `false` if another flow still uses it. `now_s` is
-/// the time at which that flow's idle time is measured.
-#[global]
-pub fn free_reply_key(cx: &mut Context, kind: Kind, now_s: u32) -> bool {
-    rival(cx, kind).is_none_or(|rival| {
-        let is_unused = !cx.ct.rival.way.is_established()
-            && timeout::is_port_reusable(&rival.snapshot(), now_s);
-        (is_unused || rival.has_key(&cx.ct.this.key)) && table::remove(&mut cx.ct.rival)
-    })
+    table::find(&cx.ct.other.key, kind, &mut cx.ct.rival).then(|| cx.ct.rival.flow())?
 }
 
 /// Whether a socket of the node's own processes would receive the packet.

@@ -1,36 +1,37 @@
 //! Creates a flow, and allocates a source port for it if it needs one. The last lookup must have
 //! been for its key.
 
+use swarm_abi::conntrack::port_reuse::{ATTEMPTS, Rank};
 use swarm_abi::conntrack::table::Way;
-use swarm_abi::conntrack::tcp_state;
-use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::conntrack::{tcp_state, timeout};
+use swarm_abi::hdr::tcp;
 use swarm_abi::maps::{FLOW_DSR, FLOW_SYN_DATA, Flow};
 use swarm_abi::verdict::DropReason;
 
 use super::ct_scratch::found;
-use super::{Kind, collision, fragments, snat_ports, snat_preferred, table};
+use super::{Kind, collision, establish, fragments, port_search, snat_preferred, table};
 use crate::global::global;
 use crate::observe::explain::Reason;
 use crate::packet::Packet;
 use crate::scratch::Context;
-use crate::shared::{Shared, field, store};
+use crate::shared::{Shared, field, load, store};
 
-/// How many ports are tried for one flow before its packet is dropped.
-const ATTEMPTS: u64 = 48;
-/// After so many attempts a new flow takes the port of any flow that is not established. Without
-/// that, a task that opens flows faster than they end would keep all others of its node from a
-/// server. It also takes a published port then, because a published range may cover all SNAT ports.
-const ATTEMPTS_BEFORE_EVICTION: u32 = 24;
+/// How often an insertion is tried that other CPUs may have spoilt.
+const INSERTIONS: u64 = 3;
 
 /// Creates the flow in `this`. It gets another source port if its replies could not be told apart
 /// from those of an existing flow.
 #[global(create_flow)]
 pub fn create(cx: &mut Context, packet: Packet, kind: Kind) -> Result<(), DropReason> {
     collision::remove_previous(cx);
+    if !establish::admits(cx, kind) {
+        return Err(DropReason::TableFull);
+    }
+    cx.ct.best_rank = Rank::TAKEN;
     let has_port = kind != Kind::Nat || snat_preferred::prepare(cx, packet);
     // Linux 6.1 follows a counter on the stack only if it has 64 bits.
-    for attempt in 0..ATTEMPTS {
-        if try_port(cx, packet, kind, attempt as u32, has_port) {
+    for attempt in 0..u64::from(ATTEMPTS) {
+        if port_search::try_port(cx, packet, kind, attempt as u32, has_port) && place(cx, kind)? {
             Reason::Opened.note_with(u16::from_be(cx.ct.this.value.sport_be).into(), 0);
             if cx.fragment {
                 fragments::store_first(cx, kind);
@@ -41,40 +42,56 @@ pub fn create(cx: &mut Context, packet: Packet, kind: Kind) -> Result<(), DropRe
     Err(DropReason::PortsExhausted)
 }
 
-/// Makes one attempt. `has_port`: the first one keeps the port that the flow has.
-#[global]
-fn try_port(cx: &mut Context, packet: Packet, kind: Kind, attempt: u32, has_port: bool) -> bool {
-    let spares_others = attempt < ATTEMPTS_BEFORE_EVICTION;
-    if attempt > 0 || !has_port {
-        if ipproto::is_portless(cx.ct.this.key.proto) {
-            return false;
+/// Inserts the flow in `this`, or joins its twin. Returns `false` if another flow has taken its port.
+#[global(place_translated)]
+fn place(cx: &mut Context, kind: Kind) -> Result<bool, DropReason> {
+    let mut inserted = None;
+    for _ in 0..INSERTIONS {
+        inserted = insert(cx, kind);
+        if inserted == Some(true) || join_twin(cx, kind) {
+            return Ok(true);
         }
-        let port_be = snat_ports::candidate(cx, attempt, kind == Kind::Nat);
-        cx.ct.set_source_port(port_be);
-        if kind == Kind::Nat && collision::is_host_port(cx, packet, spares_others) {
-            return false;
-        }
+        collision::remove_previous(cx);
     }
-    collision::free_reply_key(cx, kind, if spares_others { cx.now_s() } else { u32::MAX })
-        && insert(cx, kind)
+    inserted.ok_or(DropReason::TableFull)
 }
 
-/// Inserts the flow in `this`, whose reply key is in `other`.
+/// Returns `None` if the flow has got no slot, and `false` if another one has either of its keys.
 #[global(insert_translated)]
-fn insert(cx: &mut Context, kind: Kind) -> bool {
-    let Some(flow) = begin(cx, kind, 0) else {
-        return false;
-    };
+fn insert(cx: &mut Context, kind: Kind) -> Option<bool> {
+    let flow = begin(cx, kind, 0)?;
     flow.translate(&cx.ct.this.value);
     store!(flow.backend_be, cx.ct.this.value.backend_be());
     store!(flow.stamp, cx.now_s());
-    if !table::claim_reply(&cx.ct.other.key, kind, cx.ct.found.slot) {
-        table::abandon(cx.ct.found.slot);
+    cx.ct.write_reply_key();
+    let is_published =
+        table::claim_reply(&cx.ct.other.key, kind, cx.ct.found.slot) && table::publish_alone(cx);
+    if !is_published {
+        table::abandon(cx.ct.found.slot, false);
         cx.ct.found.way = Way::FREE;
-        return false;
     }
-    table::publish(&cx.ct.found);
-    true
+    Some(is_published)
+}
+
+/// Looks up the key in `this` again. If another CPU has made the same flow meanwhile, the packet gets
+/// that one's source port.
+#[global]
+fn join_twin(cx: &mut Context, kind: Kind) -> bool {
+    table::find(&cx.ct.this.key, kind, &mut cx.ct.found);
+    let (Some(twin), value) = (found(cx), &cx.ct.this.value) else {
+        return false;
+    };
+    let port_be = load!(twin.to.sport_be);
+    let is_same = load!(twin.to.vni) == value.vni
+        && load!(twin.to.dst) == value.dst
+        && load!(twin.to.src) == value.src
+        && !tcp_state::is_closed(load!(twin.state))
+        && !timeout::is_stale(&twin.snapshot(), cx.now_s())
+        && cx.ct.found.is_current();
+    if is_same {
+        cx.ct.set_source_port(port_be);
+    }
+    is_same
 }
 
 /// Creates a flow with the key in `this` that is forwarded to a backend on another node. `state`:

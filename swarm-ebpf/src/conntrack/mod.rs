@@ -6,20 +6,22 @@
 //!   when the flow closes; the agent removes flows that have been idle for a day.
 //! - An *unconfirmed* flow is any other: a connection before its third packet, a single request
 //!   with its reply, or a closed connection whose last packets may be retransmitted. A new flow
-//!   evicts the least recently used one, so a flood can only displace other new flows.
+//!   evicts a closed one, or else the least recently used, so a flood displaces only new flows.
 //!
-//! A flow remains unconfirmed while its set is full or its client has reached its quota.
+//! A translated connection is either established or refused, and the latter only in a full table.
 //!
 //! - `table`, `record`: ways and records; `ct_scratch`: a packet's view of its flow;
-//! - `lookup`, `track`, `create`: the life of a flow; `quota`: the limits for one client;
-//! - `snat_ports`, `snat_preferred`, `collision`: its source port;
+//! - `lookup`, `track`, `create`, `establish`: the life of a flow; `quota`: one client's count;
+//! - `snat_ports`, `snat_preferred`, `port_search`, `collision`: its source port;
 //! - `rewrite`, `related`, `fragments`: the translation of packets.
 
 mod collision;
 mod create;
 mod ct_scratch;
+mod establish;
 pub mod fragments;
 mod lookup;
+mod port_search;
 mod quota;
 mod record;
 pub mod related;

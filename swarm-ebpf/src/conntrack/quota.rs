@@ -1,5 +1,5 @@
-//! Per-client quotas of established flows. Nothing evicts those, so a single client could fill
-//! the table, and no other client's new connections would outlive a flood.
+//! Per-client counts of established flows. Nothing evicts those, so a single client could fill
+//! the table and keep all others out. `establish` decides when their quotas apply.
 //!
 //! The same map has how many connections of a task to the outside are not established yet
 //! ([`QuotaKey::HALF_OPEN`]).
@@ -10,12 +10,11 @@
 use swarm_abi::flow::quota_key;
 use swarm_abi::maps::{FlowKey, QuotaKey, QuotaUsage};
 
-use super::{Kind, snat_ports};
 use crate::global::global;
 use crate::maps::{self, QUOTAS};
+use crate::scratch;
 use crate::scratch::Guard;
 use crate::shared::{SharedMap, field, load, store};
-use crate::{config, scratch};
 
 /// The client of a flow with this forward key and state.
 #[inline(always)]
@@ -28,9 +27,9 @@ fn client(key: &FlowKey, kind: u32, state: u8) -> Option<Guard<'static, QuotaKey
 }
 
 /// Counts a flow for its client. `kind` is [`QuotaKey::kind`]. Returns `false` if the client has
-/// reached its quota.
+/// reached its quota, which is `limit` for one address.
 #[global(charge_quota)]
-pub fn charge(key: &FlowKey, kind: u32, state: u8) -> bool {
+pub fn charge(key: &FlowKey, kind: u32, state: u8, limit: u32) -> bool {
     let Some(client) = client(key, kind, state) else {
         return false;
     };
@@ -44,13 +43,7 @@ pub fn charge(key: &FlowKey, kind: u32, state: u8) -> bool {
         );
         return true;
     };
-    let mut limit = client.limit(config::flows_per_client());
-    if kind == QuotaKey::HALF_OPEN {
-        limit = snat_ports::half_open_limit();
-    } else if kind == Kind::Nat as u32 {
-        limit = limit.min(snat_ports::established_limit());
-    }
-    let is_within_quota = load!(usage.flows) < limit;
+    let is_within_quota = load!(usage.flows) < client.limit(limit);
     if is_within_quota {
         field!(usage.flows).add(1);
     }
@@ -63,4 +56,12 @@ pub fn release(key: &FlowKey, kind: u32, state: u8) {
     if let Some(usage) = client(key, kind, state).and_then(|client| QUOTAS.shared(&*client)) {
         store!(usage.flows, load!(usage.flows).saturating_sub(1));
     }
+}
+
+/// Whether [`charge`] would succeed.
+#[global(is_below_quota)]
+pub fn is_below(key: &FlowKey, kind: u32, state: u8, limit: u32) -> bool {
+    client(key, kind, state).is_some_and(|client| {
+        (QUOTAS.shared(&*client)).is_none_or(|usage| load!(usage.flows) < client.limit(limit))
+    })
 }

@@ -9,6 +9,15 @@ use swarm_abi::{Addr, mac};
 
 impl Shared<Flow> {
     #[inline(always)]
+    pub fn kind(&self) -> Kind {
+        match load!(self.kind) {
+            0 => Kind::Vip,
+            1 => Kind::Port,
+            _ => Kind::Nat,
+        }
+    }
+
+    #[inline(always)]
     pub fn is_forwarded(&self) -> bool {
         load!(self.flags) & Flow::TRANSLATED == 0
     }
@@ -118,6 +127,8 @@ impl Shared<Flow> {
         store!(self.serial, load!(self.serial).wrapping_add(1));
     }
 
+    /// Sets the state and the time. It writes only what differs, because all CPUs that handle the
+    /// flow share the cache line.
     #[inline(always)]
     pub fn touch(&self, state: u8, now_s: u32) {
         field!(self.state).update(state);

@@ -6,6 +6,7 @@ use swarm_abi::config::{
     DEFAULT_MASQUERADE_PORT_MAX, DEFAULT_MASQUERADE_PORT_MIN, FIRST_HIGH_PORT,
     FIRST_UNPRIVILEGED_PORT,
 };
+use swarm_abi::conntrack::port_reuse::{Rank, spill_port};
 use swarm_abi::hdr::ipproto;
 
 use super::ct_scratch::Scratch;
@@ -17,7 +18,7 @@ use crate::shared::{field, load, store};
 use crate::{config, maps};
 
 /// How many of the attempts for one flow take the next port in turn. The others take a random one.
-const SEQUENTIAL_ATTEMPTS: u32 = 3;
+pub(super) const SEQUENTIAL_ATTEMPTS: u32 = 3;
 
 /// One part in so many of the node's ports is for tasks with many connections that are not
 /// established.
@@ -25,6 +26,9 @@ const SHARE_DIVISOR: u32 = 4;
 
 /// Which attempts for a flow of [`Pool::Normal`] try the ports of the other pool.
 const OVERFLOW_ATTEMPTS: core::ops::Range<u32> = 16..24;
+
+/// The first attempt for TCP that looks beyond the flow's pool.
+const FIRST_WIDE_ATTEMPT: u32 = 48;
 
 /// How many connections of a task are not established before it gets the ports of
 /// [`Pool::HalfOpen`]: as many as there are of those.
@@ -34,10 +38,9 @@ pub fn half_open_limit() -> u32 {
     size(min, max) / SHARE_DIVISOR
 }
 
-/// How many established flows to the outside a task can have. With more, one task could take all
-/// ports of its node towards a server.
+/// From so many established flows on, a task's UDP yields its ports to other tasks that find none.
 #[inline(always)]
-pub fn established_limit() -> u32 {
+pub fn hoarding_limit() -> u32 {
     half_open_limit() * (SHARE_DIVISOR - 1)
 }
 
@@ -52,6 +55,14 @@ pub fn candidate(cx: &mut Context, attempt: u32, is_snat: bool) -> u16 {
     let mut is_sequential =
         attempt < SEQUENTIAL_ATTEMPTS && (is_tcp || !config::has_random_ports());
     let last_normal = max.wrapping_sub((size(min, max) / SHARE_DIVISOR) as u16);
+    if is_snat && is_tcp && attempt >= FIRST_WIDE_ATTEMPT {
+        let port_be = wide(random(cx, attempt, true));
+        // A flood takes the other tasks' ports only if established connections have all of its own.
+        let is_confined = cx.ct.pool == Pool::HalfOpen && cx.ct.best_rank != Rank::TAKEN;
+        if !is_confined || !may_be_allocated(port_be) {
+            return port_be;
+        }
+    }
     let range = if !is_snat && attempt >= SEQUENTIAL_ATTEMPTS {
         (FIRST_UNPRIVILEGED_PORT, u16::MAX)
     } else if !is_snat || !is_tcp {
@@ -68,6 +79,17 @@ pub fn candidate(cx: &mut Context, attempt: u32, is_snat: bool) -> u16 {
         random(cx, attempt, is_snat)
     };
     choose(range, number)
+}
+
+/// Any port that TCP may have, network byte order. An operator's range is never left.
+#[inline(always)]
+fn wide(number: u32) -> u16 {
+    match config::kept_ports_end() {
+        0 => choose(config::masquerade_ports(), number),
+        first_ephemeral => {
+            spill_port(number, first_ephemeral, config::prefers_high_ports()).to_be()
+        }
+    }
 }
 
 /// A random port above the node's ephemeral range, network byte order.
@@ -142,8 +164,8 @@ fn next_sequential() -> u32 {
     })
 }
 
-/// Whether a flow may have been given this port. That includes the default ports, because
-/// connections outlive a restart of the agent with another range.
+/// Whether a flow may have been given this port, other than as a spill port. That includes the default
+/// ports, because connections outlive a restart of the agent with another range.
 #[inline(always)]
 pub fn may_be_allocated(port_be: u16) -> bool {
     let port = u16::from_be(port_be);

@@ -5,13 +5,14 @@
 //!   firewalls admit replies only to ports from 32768 up.
 
 use swarm_abi::config::FIRST_UNPRIVILEGED_PORT;
+use swarm_abi::conntrack::port_reuse::Rank;
 use swarm_abi::conntrack::timeout;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{FLOW_FORWARD, Flow, INGRESS_FORWARD_VNI, MASQUERADE_VNI, QuotaKey};
 
 use super::snat_ports::{self, Pool};
-use super::{Kind, collision, quota, table};
+use super::{Kind, collision, port_search, quota, table};
 use crate::global::global;
 use crate::packet::Packet;
 use crate::scratch::Context;
@@ -30,8 +31,13 @@ pub fn prepare(cx: &mut Context, packet: Packet) -> bool {
     if ipproto::is_portless(proto) {
         return true;
     }
-    let is_over_limit =
-        proto == ipproto::TCP && !quota::charge(&cx.ct.this.key, QuotaKey::HALF_OPEN, 0);
+    let is_over_limit = proto == ipproto::TCP
+        && !quota::charge(
+            &cx.ct.this.key,
+            QuotaKey::HALF_OPEN,
+            0,
+            snat_ports::half_open_limit(),
+        );
     cx.ct.pool = if is_over_limit {
         Pool::HalfOpen
     } else {
@@ -113,18 +119,13 @@ fn is_live(cx: &Context, flow: &Shared<Flow>) -> bool {
 /// connections to one server spills over into the SNAT range and does not meet TIME_WAIT.
 #[global]
 fn try_high_port(cx: &mut Context, packet: Packet, attempt: u32) -> bool {
-    let now_s = cx.now_s();
     let port_be = snat_ports::high(cx, attempt);
     cx.ct.set_source_port(port_be);
-    let is_used = collision::rival(cx, Kind::Nat).is_some_and(|rival| {
-        if load!(rival.proto) == ipproto::UDP && rival.has_key(&cx.ct.this.key) {
-            return false;
-        }
-        rival.is_established()
-            || !timeout::is_port_reusable(&rival.snapshot(), now_s)
-            || (load!(rival.proto) == ipproto::TCP
-                && timeout::idle_s(load!(rival.seen_s), now_s) <= TIME_WAIT_S)
-    });
+    let is_used = Rank(port_search::rank(cx, Kind::Nat, 0)) < Rank::FREE
+        || cx.ct.rival.flow().is_some_and(|rival| {
+            load!(rival.proto) == ipproto::TCP
+                && timeout::idle_s(load!(rival.seen_s), cx.now_s()) <= TIME_WAIT_S
+        });
     let is_free = !is_used && !collision::is_host_port(cx, packet, true);
     if is_free && attempt != 0 && cx.ct.this.key.proto == ipproto::UDP {
         snat_ports::skip(cx, attempt);

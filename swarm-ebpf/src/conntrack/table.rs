@@ -3,7 +3,8 @@
 //! A writer owns a record between two compare-and-swaps of its way: the first claims the way, and
 //! the second publishes or frees it. Any CPU may write the state of a live flow.
 
-use swarm_abi::conntrack::table::{self, FlowSet, Hash, Kind, MAX_ESTABLISHED, Offer, WAYS, Way};
+use swarm_abi::conntrack::admission::Occupancy;
+use swarm_abi::conntrack::table::{self, FlowSet, Hash, Kind, Offer, WAYS, Way};
 use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLY, Flow, FlowKey};
 
 use crate::config;
@@ -83,7 +84,7 @@ pub fn hash(key: &FlowKey) -> Hash {
 }
 
 /// Looks up the flow with a key of either direction. If two keys have one set and one tag, which
-/// happens to one flow in 2^28 of a full table, the second is handled as if it had no flow.
+/// happens to one flow in 2^28 of a full table, the second is refused or forwarded without a flow.
 #[global(find_flow)]
 pub fn find(key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
     let hash = hash(key);
@@ -153,11 +154,13 @@ fn offer(cx: &Context, set: u32, home: u32) -> u32 {
 }
 
 /// Takes a slot for a new flow with the key in `this`, and begins its record. The caller completes
-/// it and calls [`publish`]. Returns `false` if other CPUs have taken the ways that it has tried.
+/// it and calls [`publish`]. Returns `false` if both sets have only established flows, or if another
+/// CPU has taken the way first.
 #[global(claim_slot)]
 pub fn claim(cx: &mut Context, kind: Kind) -> bool {
     let hash = hash(&cx.ct.this.key);
     let [first, second] = hash.sets(config::flow_sets(), kind, FLOW_FORWARD);
+    cx.ct.claimed_sets = [first, second];
     let one = Offer(offer(cx, first, hash.home()));
     let other = if one.is_good() {
         Offer(0)
@@ -179,7 +182,9 @@ pub fn claim(cx: &mut Context, kind: Kind) -> bool {
     }
     if victim.is_live() {
         clear(flow, slot);
-        if let Some(evictions) = EVICTIONS.shared(kind as u32) {
+        if victim.is_waiting(table::tick(cx.now_ns()))
+            && let Some(evictions) = EVICTIONS.shared(kind as u32)
+        {
             field!(evictions.flows).add(1);
         }
     }
@@ -195,6 +200,39 @@ pub fn publish(found: &Found) {
     if let Some(way) = way(found.slot) {
         swap(way, Way::CLAIM, found.way);
     }
+}
+
+/// The same, unless another CPU has published a flow with this forward key or is about to. The slot
+/// then stays claimed. Each CPU announces its key before it looks, so at least one sees the other.
+#[global]
+pub fn publish_alone(cx: &Context) -> bool {
+    let ([first, second], found) = (cx.ct.claimed_sets, &cx.ct.found);
+    let Some(own) = way(found.slot) else {
+        return false;
+    };
+    swap(own, Way::CLAIM, found.way.announced());
+    let is_alone = cancel_twins(first, found) && cancel_twins(second, found);
+    let next = if is_alone { found.way } else { Way::CLAIM };
+    swap(own, found.way.announced(), next) && is_alone
+}
+
+/// Cancels the other announcements of a new flow's key in a set, because a program cannot wait for
+/// their outcome. Returns `false` if one may be published.
+#[global]
+fn cancel_twins(index: u32, own: &Found) -> bool {
+    let Some(set) = FLOW_SETS.shared(index) else {
+        return false;
+    };
+    let (tag, announced) = (own.way.tag(), own.way.announced());
+    let own_position = own.slot.wrapping_sub(index * WAYS as u32) as usize;
+    (0..WAYS).all(|position| {
+        let other = read(way_in(set, position));
+        if other == announced {
+            position == own_position || swap(way_in(set, position), other, Way::CLAIM)
+        } else {
+            other.tag() != tag
+        }
+    })
 }
 
 /// Gives a claimed flow the way of its reply key. Returns `false` if another flow has that key. Of
@@ -235,9 +273,10 @@ fn free_ways(set: u32) -> u32 {
 /// Removes a flow, unless its way has changed since it was found.
 #[inline(always)]
 pub fn remove(found: &mut Found) -> bool {
+    let was_established = found.way.is_established();
     let is_removed = found.way.is_live() && found.change(Way::CLAIM);
     if is_removed {
-        abandon(found.slot);
+        abandon(found.slot, was_established);
     }
     found.way = Way::FREE;
     is_removed
@@ -245,8 +284,11 @@ pub fn remove(found: &mut Found) -> bool {
 
 /// Frees a claimed slot.
 #[global(abandon_slot)]
-pub fn abandon(slot: u32) {
+pub fn abandon(slot: u32, was_established: bool) {
     if let (Some(way), Some(flow)) = (way(slot), flow(slot)) {
+        if was_established {
+            count(flow.kind(), -1);
+        }
         clear(flow, slot);
         swap(way, Way::CLAIM, Way::FREE);
     }
@@ -265,11 +307,48 @@ fn clear(flow: &Shared<Flow>, slot: u32) {
     flow.clear();
 }
 
-/// Whether the set of a slot has room for one more established flow.
+/// Establishes a flow. Returns `false` if another CPU has done so, or has evicted it.
+#[global(establish_way)]
+pub fn establish(found: &mut Found, kind: Kind) -> bool {
+    let change = |it: &mut Found| !it.way.is_established() && it.change(it.way.established());
+    // Another CPU may only have renewed its age, and this may be the connection's last packet for long.
+    let mut again = *found;
+    let is_changed = change(&mut again) || (reopen(&mut again).is_some() && change(&mut again));
+    if is_changed {
+        found.way = again.way;
+        count(kind, 1);
+    }
+    is_changed
+}
+
+/// Changes the number of a kind's established flows.
+#[inline(always)]
+pub fn count(kind: Kind, change: i64) {
+    if let Some(total) = way(table::count_position(config::flow_sets(), kind)) {
+        total.atomic_add(change.cast_unsigned());
+    }
+}
+
+/// How full the table is for a kind.
+#[inline(always)]
+pub fn occupancy(kind: Kind) -> Occupancy {
+    let total = way(table::count_position(config::flow_sets(), kind)).map_or(0, Shared::<u64>::get);
+    Occupancy {
+        established: total.cast_signed().max(0).cast_unsigned() as u32,
+        capacity: kind.capacity(config::flow_sets()),
+    }
+}
+
+/// Records that a flow has a spill port.
+#[inline(always)]
+pub fn note_spill() {
+    if let Some(word) = way(table::spill_position(config::flow_sets())) {
+        word.update(1);
+    }
+}
+
+/// Whether any flow of this table has had one.
 #[global]
-pub fn has_room_to_establish(slot: u32) -> bool {
-    FLOW_SETS.shared(slot / WAYS as u32).is_some_and(|set| {
-        let is_established = |position| u32::from(read(way_in(set, position)).is_established());
-        (0..WAYS).map(is_established).sum::<u32>() < MAX_ESTABLISHED
-    })
+pub fn has_spilled() -> bool {
+    way(table::spill_position(config::flow_sets())).is_some_and(|word| word.get() != 0)
 }

@@ -1,16 +1,16 @@
 //! Updates a flow's TCP state, sequence numbers and timestamp after a packet, and establishes or
 //! closes it. An off-path sender can spoof the 5-tuple, but must guess the sequence numbers.
 
-use swarm_abi::conntrack::table::tick;
 use swarm_abi::conntrack::{tcp_state, tcp_window, timeout};
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    FLOW_CONTINUED, FLOW_DSR, FLOW_REPLIED, FLOW_RST, FLOW_SYN_DATA, Flow, INGRESS_VNI,
-    MASQUERADE_VNI, QuotaKey,
+    FLOW_CONTINUED, FLOW_DSR, FLOW_REPLIED, FLOW_RESUMED, FLOW_RST, FLOW_SYN_DATA, Flow,
+    INGRESS_VNI, MASQUERADE_VNI,
 };
 
 use super::ct_scratch::found;
-use super::{Kind, quota, table};
+use super::establish::{close, confirm, renew};
+use super::{Kind, table};
 use crate::global::global;
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
@@ -61,17 +61,19 @@ pub fn update(cx: &mut Context, is_reply: bool) -> bool {
         close(cx);
     } else if timeout::is_stale(&flow.snapshot(), cx.now_s()) {
         return false;
-    } else if cx.ct.found.way.is_due(tick(cx.now_ns())) {
-        cx.ct.found.change(cx.ct.found.way.used(tick(cx.now_ns())));
     }
-    if is_reply {
+    let is_known = if is_reply {
         unconfirmed_reply(cx, flow)
     } else {
         unconfirmed_forward(cx, flow)
+    };
+    if is_known {
+        renew(cx);
     }
+    is_known
 }
 
-/// After the second FIN, or a RST that is certain, the flow is no longer established.
+/// After the second FIN, or a credible RST, the flow is no longer established.
 #[inline(always)]
 fn established(cx: &mut Context, flow: &Shared<Flow>, is_reply: bool) {
     let flags = cx.tcp_flags;
@@ -84,7 +86,7 @@ fn established(cx: &mut Context, flow: &Shared<Flow>, is_reply: bool) {
     } else {
         tcp_state::after_forward(before, flags)
     };
-    let is_changed = state != before;
+    let is_changed = state != before || flags & tcp::RST != 0;
     if is_changed && tcp::is_syn(flags) {
         return flow.touch(state, cx.now_s());
     }
@@ -98,13 +100,35 @@ fn established(cx: &mut Context, flow: &Shared<Flow>, is_reply: bool) {
     }
     acknowledge(cx, flow, is_reply);
     flow.touch(state, cx.now_s());
-    // A RST counts at once if its sequence number is the expected one. For any other the receiver
-    // sends a challenge ACK (RFC 5961, section 3.2), and the agent probes the connection after a
-    // while.
-    let is_doubtful = flags & tcp::RST != 0 && cx.seq != expected;
-    if is_changed && tcp_state::is_closed(state) && !is_doubtful {
+    if is_changed
+        && tcp_state::is_closed(state)
+        && (flags & tcp::RST == 0 || accepts_reset(cx, is_reply, expected))
+    {
         close(cx);
     }
+}
+
+/// Whether a RST within the window closes the flow that was found. If not, the agent probes the
+/// connection after a while. A peer that aborts right after a write is ahead of `expected`.
+#[global]
+fn accepts_reset(cx: &Context, is_reply: bool, expected: u32) -> bool {
+    let Some(flow) = found(cx) else {
+        return false;
+    };
+    let may_be_spoofed = if flow.kind() == Kind::Port {
+        !is_reply
+    } else {
+        is_reply && load!(flow.to.vni) == MASQUERADE_VNI
+    };
+    if cx.seq == expected || !may_be_spoofed {
+        return true;
+    }
+    let is_challenged = tcp_window::is_accepted_or_challenged(cx.seq, expected)
+        && table::occupancy(flow.kind()).is_busy();
+    if is_challenged {
+        store!(flow.flags, load!(flow.flags) | Flow::CHALLENGED);
+    }
+    is_challenged
 }
 
 /// Whether neither number of an outside client's segment fits its flow. Only the task's node can
@@ -143,14 +167,9 @@ fn unconfirmed_forward(cx: &mut Context, flow: &Shared<Flow>) -> bool {
     }
     flow.touch(state, cx.now_s());
     acknowledge(cx, flow, false);
-    // The programs see one side only of a connection that the node's own stack has, and an off-path
-    // sender could invent any number of them.
-    if tcp_state::confirms(state, load!(flow.proto), flags)
-        && !(is_outside && !flow.is_forwarded() && load!(flow.to.vni) == MASQUERADE_VNI)
-    {
-        confirm(cx);
-    }
-    true
+    !tcp_state::confirms(state, load!(flow.proto), flags)
+        || flow.snapshot().is_left_to_host()
+        || confirm(cx)
 }
 
 /// Records the number of a SYN, and whether the SYN may go to another backend.
@@ -162,6 +181,7 @@ fn note_syn(cx: &mut Context, flow: &Shared<Flow>) {
     cx.ct.may_be_new = load!(flow.state) & (FLOW_DSR | FLOW_SYN_DATA) == FLOW_DSR;
     if cx.ct.is_reopened {
         store!(flow.state, 0);
+        store!(flow.flags, load!(flow.flags) & !Flow::CHALLENGED);
         store!(flow.stamp, cx.now_s());
     }
     if cx.has_payload() && load!(flow.state) & FLOW_CONTINUED == 0 {
@@ -193,8 +213,14 @@ fn follows_reply(cx: &Context, flow: &Shared<Flow>) -> bool {
 
 #[inline(always)]
 fn unconfirmed_reply(cx: &mut Context, flow: &Shared<Flow>) -> bool {
-    let flags = cx.tcp_flags;
-    if tcp_state::is_closed(load!(flow.state)) && tcp::is_syn_or_rst(flags) {
+    let (flags, before) = (cx.tcp_flags, load!(flow.state));
+    let is_challenged = load!(flow.flags) & Flow::CHALLENGED != 0;
+    // A server that has closed its socket resets each segment with data, such as TLS's close_notify.
+    let is_own_reset = flags & tcp::RST != 0 && tcp_window::is_in_window(cx.seq, load!(flow.acked));
+    if tcp_state::is_closed(before) && tcp::is_syn_or_rst(flags) && !is_own_reset {
+        if is_challenged {
+            return true; // it may be spoofed like the RST
+        }
         // This is a reply in a newer connection with the same 5-tuple that is not translated, so
         // the closed flow is obsolete.
         if !flow.is_forwarded() {
@@ -202,53 +228,36 @@ fn unconfirmed_reply(cx: &mut Context, flow: &Shared<Flow>) -> bool {
         }
         return false;
     }
-    let awaits_reply = load!(flow.proto) == ipproto::TCP && load!(flow.state) & FLOW_REPLIED == 0;
-    if awaits_reply && !tcp_window::is_valid_first_reply(flags, cx.acked, load!(flow.reply_acked)) {
-        return true;
+    let mut state = tcp_state::after_reply(before, flags);
+    if before & FLOW_REPLIED == 0 {
+        if load!(flow.proto) != ipproto::TCP {
+            store!(flow.reply_acked, load!(flow.seen_s));
+        } else if !tcp_window::is_valid_first_reply(flags, cx.acked, load!(flow.reply_acked)) {
+            return true;
+        } else if !tcp::is_syn_or_rst(flags) {
+            state |= FLOW_RESUMED;
+        }
     }
     if tcp::is_syn_ack(flags) {
         service_stats::accepted(cx.acked);
         // The client's next segment has to acknowledge this one.
-        if load!(flow.state) & FLOW_DSR == 0 {
+        if state & FLOW_DSR == 0 {
             store!(flow.acked, cx.seq);
         }
     }
-    flow.touch(tcp_state::after_reply(load!(flow.state), flags), cx.now_s());
+    flow.touch(state, cx.now_s());
     acknowledge(cx, flow, true);
-    true
+    let confirms = (is_challenged || is_reply_in_stream(cx, flow, before))
+        && tcp_state::confirms(state, load!(flow.proto), flags);
+    !confirms || confirm(cx)
 }
 
-/// Establishes the flow that was found, unless its set is full or its client has reached its quota.
-#[global(confirm_flow)]
-fn confirm(cx: &mut Context) {
-    let Some(flow) = found(cx) else {
-        return;
-    };
-    flow.write_key(&mut cx.ct.other.key);
-    let (key, kind, place) = (&cx.ct.other.key, load!(flow.kind).into(), &mut cx.ct.found);
-    if load!(flow.kind) == Kind::Nat as u8 && load!(flow.proto) == ipproto::TCP {
-        quota::release(key, QuotaKey::HALF_OPEN, load!(flow.state));
-    }
-    if !table::has_room_to_establish(place.slot) || !quota::charge(key, kind, load!(flow.state)) {
-        return Reason::OverQuota.note();
-    }
-    if place.change(place.way.established()) {
-        store!(flow.flags, load!(flow.flags) | Flow::ESTABLISHED);
-        Reason::Established.note();
-    }
-}
-
-/// Makes the established flow that was found evictable. Retransmitted packets still find it.
-#[global(close_flow)]
-pub(super) fn close(cx: &mut Context) {
-    let Some(flow) = found(cx) else {
-        return;
-    };
-    store!(flow.flags, load!(flow.flags) & !Flow::ESTABLISHED);
-    flow.write_key(&mut cx.ct.other.key);
-    let (now_ns, place, state) = (cx.now_ns(), &mut cx.ct.found, load!(flow.state));
-    if place.change(place.way.used(tick(now_ns))) {
-        quota::release(&cx.ct.other.key, load!(flow.kind).into(), state);
-        Reason::Closed.note();
-    }
+/// Whether a further reply shows that a flow other than TCP's lasts. A single datagram to a published
+/// port may be spoofed, however many replies it gets.
+#[inline(always)]
+fn is_reply_in_stream(cx: &Context, flow: &Shared<Flow>, before: u8) -> bool {
+    load!(flow.proto) != ipproto::TCP
+        && before & FLOW_REPLIED != 0
+        && (before & FLOW_CONTINUED != 0 || flow.kind() != Kind::Port)
+        && timeout::is_stream(&flow.snapshot(), cx.now_s())
 }

@@ -6,6 +6,24 @@ use crate::config;
 use crate::shared::Shared;
 
 impl Shared<u64> {
+    /// Adds to the word so that the additions of all CPUs count. It is no barrier.
+    #[inline(always)]
+    pub fn atomic_add(&self, more: u64) {
+        let word = self.as_ptr();
+        #[cfg(target_arch = "bpf")]
+        {
+            use core::intrinsics::{AtomicOrdering::Relaxed, atomic_xadd};
+            // SAFETY: a valid and aligned word.
+            unsafe { atomic_xadd::<u64, u64, { Relaxed }>(word, more) };
+        }
+        #[cfg(not(target_arch = "bpf"))]
+        {
+            use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
+            // SAFETY: a valid and aligned word.
+            unsafe { AtomicU64::from_ptr(word) }.fetch_add(more, Relaxed);
+        }
+    }
+
     /// Compare-and-swap. One that succeeds is a full barrier: the arm64 JIT emits `casal`, or a loop
     /// that ends with `dmb ish`.
     #[inline(always)]

@@ -39,7 +39,7 @@ reasons! {
     Opened = "a new flow begins, and goes on from port #",
     Flood = "new flows exceed their rate limit: this one gets no entry",
     Established = "the flow is established",
-    OverQuota = "the client has reached its quota: a flood can evict this flow",
+    OverQuota = "the client has reached its quota: the flow is not established",
     Closed = "the flow is closed",
     Admitted = "policy # admits it by rule #",
     Audited = "policy # has no rule for peer #, and is only audited",

@@ -1,5 +1,6 @@
 //! A packet's view of its flow (`conntrack`).
 
+use swarm_abi::conntrack::port_reuse::Rank;
 use swarm_abi::conntrack::table::Way;
 use swarm_abi::flow::FlowEntry;
 
@@ -28,6 +29,13 @@ pub struct Scratch {
 
     /// The pool of the new flow's SNAT port. Valid only while the flow is created.
     pub pool: Pool,
+    /// The best source port that the search has found, its rank, and the flow that has it. They are
+    /// valid as long as the pool.
+    pub best_port_be: u16,
+    pub best_rank: Rank,
+    pub best_rival: Found,
+    /// The two sets of the key for which a slot was claimed last.
+    pub claimed_sets: [u32; 2],
 }
 
 /// The place of a flow, as it was when the flow was looked up or created.

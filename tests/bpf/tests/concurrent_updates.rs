@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
+use swarm_abi::config::Config;
 use swarm_abi::flow::vip_client_port;
 use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_abi::maps::{BackendKey, EndpointValue, MAGLEV_SIZE, names};
@@ -24,7 +25,8 @@ use swarm_agent_datapath::maps::tables::{Backends, Endpoints, Maglev, Published}
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, FIN, SYN, ip};
 use swarm_tests_bpf::world::{
-    CLIENT, NODE_A, NODE_B, ONE, PUBLISHED, TWO, VIP, VIP_EMPTY, VNI, endpoint, service, table,
+    CLIENT, NODE_A, NODE_B, ONE, PUBLISHED, TWO, VIP, VIP_EMPTY, VNI, config, endpoint, service,
+    table,
 };
 
 /// How many plans a test publishes, and how often each of them makes its change.
@@ -181,17 +183,20 @@ fn a_connection_keeps_its_task_while_the_endpoint_is_replaced() {
     assert_eq!(counted(&bench, Verdict::VipLocal), 1 + sent);
 }
 
-/// Returns a function that runs the bench's program on a packet, on any thread.
-fn shared_sender(bench: &mut Bench) -> impl Fn(&[u8]) + Sync + use<> {
+/// Returns a function that runs the bench's program on a packet, on any thread, and returns the result.
+fn shared_sender(bench: &mut Bench) -> impl Fn(&[u8]) -> Vec<u8> + Sync + use<> {
     let name = bench.program.text();
     let info = bench.fixture.program(name).unwrap().info().unwrap();
     let program = SchedClassifier::from_program_info(info, name.into()).unwrap();
     move |packet| {
+        let mut sent = vec![0; packet.len() + 256];
         let options = TestRunOptions {
             data_in: Some(packet),
+            data_out: Some(&mut sent),
             ..TestRunOptions::default()
         };
         program.test_run(options).unwrap();
+        sent
     }
 }
 
@@ -221,6 +226,41 @@ fn a_connection_keeps_its_task_while_another_cpu_establishes_it() {
     assert_eq!(counted(&bench, Verdict::VipRemote), 0);
 }
 
+/// Waits until two threads have reached a round. A barrier that sleeps would release them too far apart.
+fn meet(arrived: &AtomicU16, round: u16) {
+    arrived.fetch_add(1, Ordering::SeqCst);
+    while arrived.load(Ordering::SeqCst) < 2 * round {
+        std::thread::yield_now();
+    }
+}
+
+/// Both CPUs want the same high port, or else each the next one of the SNAT range.
+#[test]
+fn two_cpus_that_send_the_first_datagrams_of_one_socket_make_one_flow() {
+    const SOCKETS: u16 = 2_000;
+    for prefers_high_ports in [0, 1] {
+        let config = Config {
+            prefers_high_ports,
+            ..config(NODE_A, 0)
+        };
+        let mut bench = Bench::configured(Program::TaskIngress, config);
+        let (send, arrived) = (shared_sender(&mut bench), AtomicU16::new(0));
+        let outside_port = |socket| {
+            let datagram = ip(ONE, CLIENT, Body::Udp(socket, 53)).sent();
+            meet(&arrived, socket);
+            send(&datagram)[34..36].to_vec()
+        };
+        let all = || (1..=SOCKETS).map(outside_port).collect::<Vec<_>>();
+        let (one, other) = std::thread::scope(|scope| {
+            let other = scope.spawn(all);
+            (all(), other.join().unwrap())
+        });
+        let differing = one.iter().zip(&other).filter(|(a, b)| a != b).count();
+        let flows = bench.fixture.flows(names::NAT_UNCONFIRMED).unwrap();
+        assert_eq!((differing, flows.len()), (0, SOCKETS.into()));
+    }
+}
+
 /// Two VIPs have one backend, which would see the same 5-tuple in both connections from a port.
 #[test]
 fn two_cpus_that_want_one_source_port_at_once_get_different_ones() {
@@ -233,11 +273,7 @@ fn two_cpus_that_want_one_source_port_at_once_get_different_ones() {
     let connect = |vip| {
         for pair in 1..=PAIRS {
             let syn = ip(ONE, vip, Body::Tcp(5000, pair, SYN)).sent();
-            // A barrier that sleeps would release the threads too far apart.
-            arrived.fetch_add(1, Ordering::SeqCst);
-            while arrived.load(Ordering::SeqCst) < 2 * pair {
-                std::thread::yield_now();
-            }
+            meet(&arrived, pair);
             send(&syn);
         }
     };

@@ -7,6 +7,7 @@
 
 use nix::sched::{CloneFlags, unshare};
 
+use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{Evictions, Flow, names};
 use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::ip;
@@ -18,7 +19,7 @@ use swarm_tests_packets::conversations::Conversations;
 /// The MAC address of every interface on the host.
 const RECEIVER: &str = "02:00:00:00:00:01";
 const PACKETS: usize = 30_000;
-/// Few enough to be over in a fraction of a second: some flows give their port away after two, and
+/// Few enough to be over in a fraction of a second: UDP flows become streams after two, and
 /// the kernel has its own clock.
 const STEPS: u32 = 2_000;
 
@@ -100,6 +101,9 @@ fn compare(seed: u64) -> usize {
 fn timeless(mut flows: Vec<Flow>) -> Vec<Flow> {
     for flow in &mut flows {
         (flow.seen_s, flow.stamp, flow.serial, flow.reply_way) = (0, 0, 0, 0);
+        if flow.proto != ipproto::TCP {
+            flow.reply_acked = 0;
+        }
         if !flow.is_forwarded() {
             flow.outer_sport_be = 0;
         }

@@ -146,18 +146,6 @@ impl Flow {
         (self.proto, self.flags, self.serial) = (0, 0, self.serial.wrapping_add(1));
     }
 
-    /// Sets the state and the time. It writes only what differs, because all CPUs that handle the
-    /// flow share the cache line.
-    #[inline(always)]
-    pub const fn touch(&mut self, state: u8, now_s: u32) {
-        if self.state != state {
-            self.state = state;
-        }
-        if self.seen_s != now_s {
-            self.seen_s = now_s;
-        }
-    }
-
     /// The [`Self::stamp`] of a forwarded flow that has passed all checks now. It holds for one state
     /// of the agent's tables, which `flips` names, and for 16 seconds at most, in case they
     /// were changed by hand. The slot's last flow has had another one.

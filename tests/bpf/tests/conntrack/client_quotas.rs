@@ -40,8 +40,9 @@ fn a_client_leaves_the_others_ports_towards_every_server() {
 }
 
 #[test]
-fn the_flows_of_a_client_beyond_its_quota_stay_where_they_can_be_evicted() {
+fn the_flows_of_a_client_beyond_its_quota_stay_evictable_in_a_full_table() {
     let config = Config {
+        flows: FlowLayout::seeded(FlowLayout::sets_for(512), 0),
         flows_per_client: QUOTA,
         ..world::config(NODE_A, 0)
     };
@@ -54,17 +55,30 @@ fn the_flows_of_a_client_beyond_its_quota_stay_where_they_can_be_evicted() {
         let sport = u16::from_be_bytes([seen[34], seen[35]]);
         bench.send_as(VNI, TWO);
         bench.run(&ip(TWO, client, Body::Udp(TARGET, sport)).sent());
+        // The flow has lasted long enough to be a stream.
+        let key = ip(client, VIP, Body::Udp(port, TARGET))
+            .tuple()
+            .forward_key(VNI);
+        let mut flow = bench.fixture.flow(names::VIP_UNCONFIRMED, &key).unwrap();
+        flow.reply_acked = 0;
+        bench
+            .fixture
+            .put_flow(names::VIP_UNCONFIRMED, flow)
+            .unwrap();
         bench.send_as(VNI, client);
         bench.run(&request); // after a reply it is established
     };
     let established = |bench: &mut Bench| bench.fixture.flows(names::VIP_FLOWS).unwrap().len();
-    for port in 1..=10 {
+    let capacity = config.flows.established(Kind::Vip);
+    for port in (1..).take(capacity + 10) {
         exchange(&mut bench, ONE, port);
     }
-    assert_eq!(established(&mut bench), 3);
+    assert_eq!(established(&mut bench), capacity);
     // Another client has a quota of its own.
-    exchange(&mut bench, OTHER, 1);
-    assert_eq!(established(&mut bench), 4);
+    for port in 1..=10 {
+        exchange(&mut bench, OTHER, port);
+    }
+    assert_eq!(established(&mut bench), capacity + QUOTA as usize);
 }
 
 /// The least recently used flow is evicted. While a flood uses almost all flows again and again, that
@@ -74,7 +88,7 @@ fn new_connections_get_replies_while_a_flood_uses_almost_all_entries() {
     const CONNECTIONS: u16 = 4_000;
     const BETWEEN_TWO: usize = 50;
     let config = Config {
-        flows: FlowLayout::seeded(16_384, 0),
+        flows: FlowLayout::seeded(20_480, 0),
         ..world::config(NODE_A, 0)
     };
     let mut bench = Bench::configured(Program::TaskIngress, config);
