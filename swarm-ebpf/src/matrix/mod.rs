@@ -36,7 +36,12 @@ pub fn count(cx: &mut Context, packet: Packet, program: Program, outcome: Outcom
     let is_from_task = program == Program::TaskIngress;
     match outcome {
         Ok(Verdict::Pass | Verdict::PublishedForward) => {}
-        Ok(verdict @ (Verdict::Refused | Verdict::Unreachable | Verdict::PolicyReset)) => {
+        Ok(
+            verdict @ (Verdict::Refused
+            | Verdict::Unreachable
+            | Verdict::PolicyReset
+            | Verdict::NoFlowReset),
+        ) => {
             count_drop(cx, packet, is_from_task, verdict, DropReason::NoBackend);
         }
         Ok(verdict) => count_sent(cx, packet, is_from_task, verdict),

@@ -14,8 +14,8 @@ use swarm_abi::maps::{
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
-use super::host_access;
-use crate::conntrack::{self, Kind, related, rewrite, snat_ports, snat_preferred};
+use super::{host_access, unknown_connection};
+use crate::conntrack::{self, Kind, related, rewrite, snat_ports, snat_preferred, table};
 use crate::forward::{deliver, host_route, path_mtu};
 use crate::global::{Outcome, global};
 use crate::packet::Packet;
@@ -61,8 +61,9 @@ pub fn outgoing(cx: &mut Context, packet: Packet, vni: u32, sender: &InterfaceVa
             return reject::send(cx, packet, Sender::Task);
         }
         if !opens {
-            // The connection is unknown, so its former source port is unknown too. With another
-            // port the server would reply with a reset.
+            if unknown_connection::is_outbound(cx, packet, sender) {
+                return reject::unknown_connection(cx, packet);
+            }
             return Err(DropReason::NoFlow);
         }
         match prepare_flow(cx, packet, sender) {
@@ -174,6 +175,7 @@ pub fn may_be_reply(cx: &Context, is_from_outside: bool) -> bool {
     let may_be_kept = is_from_outside && cx.tuple.proto == ipproto::UDP;
     (cx.has_ports() && (may_be_kept || snat_ports::may_be_allocated(cx.tuple.dport_be)))
         || (is_from_outside && cx.is_portless())
+        || (cx.tcp_flags & (tcp::ACK | tcp::RST) != 0 && table::has_spilled())
 }
 
 /// Handles a reply in a masqueraded flow. Returns `None` if the packet is not one. `vni` is

@@ -2,7 +2,7 @@
 //!
 //! - `vip`: load balancing for VIPs;
 //! - `mesh`: the routing mesh for published ports;
-//! - `masquerade`: SNAT to the outside;
+//! - `masquerade`: SNAT to the outside; `unknown_connection`: its segments without a flow;
 //! - `host_access`: from a task to its own node;
 //! - `handoff`, `moved`: SYNs that a backend does not take, and their flows to the next one;
 //! - `related_dispatch`: ICMP errors and later fragments of any of these.
@@ -13,4 +13,5 @@ pub mod masquerade;
 pub mod mesh;
 pub mod moved;
 pub mod related_dispatch;
+mod unknown_connection;
 pub mod vip;

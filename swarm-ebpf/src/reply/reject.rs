@@ -70,6 +70,13 @@ pub fn forbidden(cx: &mut Context, packet: Packet, reason: DropReason) -> Outcom
     Ok(Verdict::PolicyReset)
 }
 
+/// Ends a task's outbound connection that has no flow.
+#[inline(always)]
+pub fn unknown_connection(cx: &mut Context, packet: Packet) -> Outcome {
+    reject(cx, packet, false, 0, DropReason::NoFlow)?;
+    Ok(Verdict::NoFlowReset)
+}
+
 /// `code`: of the ICMP error for other protocols than TCP. `reason`: for a packet without a reply.
 #[global(reject_packet)]
 fn reject(

@@ -41,7 +41,13 @@ impl Query {
         netns_id.cast_signed() >= 0 && look_up(context, self, proto, netns_id.into()) != NO_SOCKET
     }
 
-    /// Whether a TCP socket of a task that is no listener receives them.
+    /// Whether a TCP socket of the node that is no listener receives them.
+    #[inline(always)]
+    pub fn is_connected(&mut self, context: *mut c_void) -> bool {
+        look_up(context, self, ipproto::TCP, HERE) == FOUND
+    }
+
+    /// The same for the sockets of a task.
     #[inline(always)]
     pub fn is_connected_in(&mut self, context: *mut c_void, netns_id: u32) -> bool {
         netns_id.cast_signed() >= 0

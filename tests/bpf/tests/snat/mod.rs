@@ -20,7 +20,7 @@ use swarm_tests_bpf::fixture::Outcome;
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, RST, SYN, ip, unreachable};
 use swarm_tests_bpf::world::{
-    CLIENT, FAR_INGRESS, HOST_A, INGRESS_GATEWAY, NODE_A, NODE_B, ONE, PUBLISHED, TARGET,
+    CLIENT, FAR_INGRESS, GATEWAY, HOST_A, INGRESS_GATEWAY, NODE_A, NODE_B, ONE, PUBLISHED, TARGET,
     TWO_INGRESS, VNI, add_local, config, host,
 };
 
@@ -55,7 +55,7 @@ fn connections_to_the_outside_carry_the_nodes_address() {
     }
     let rows: [(&str, Ip, DropReason); 5] = [
         (
-            "the middle of an unknown connection",
+            "a server's segment of an unknown connection",
             ip(ONE, CLIENT, tcp(1, 2, ACK)),
             DropReason::NoFlow,
         ),
@@ -89,6 +89,15 @@ fn connections_to_the_outside_carry_the_nodes_address() {
     for (name, packet, reason) in rows {
         bench.drops(name, &packet.sent(), reason);
     }
+}
+
+#[test]
+fn an_unknown_connection_is_reset_also_if_the_host_listens_on_its_port() {
+    let mut bench = bench();
+    let _process = std::net::TcpListener::bind(("0.0.0.0", 443)).unwrap();
+    let mut segment = ip(ONE, CLIENT, tcp(40_000, 443, ACK)).sent();
+    segment[..6].copy_from_slice(&mac::of(GATEWAY));
+    assert_eq!(bench.run(&segment).verdicts[0].1, Verdict::NoFlowReset);
 }
 
 #[test]
