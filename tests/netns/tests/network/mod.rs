@@ -4,6 +4,7 @@ pub(crate) mod bans;
 pub(crate) mod egress;
 pub(crate) mod encryption;
 pub(crate) mod failover;
+mod flow_table;
 mod gateways;
 pub(crate) mod host;
 mod ingress_address;
