@@ -26,7 +26,7 @@ use crate::{
     datapath::{
         baseline, docker, encrypted, families,
         forwarding::{bans, xdp},
-        load_balancing, loading, memory,
+        load_balancing, loading, memory, million_flows,
         objects::Object,
         overlay, probes, programs,
     },
@@ -125,6 +125,8 @@ enum Name {
     Plan,
     /// The agents' CPU time for a change after a flood of flows, beside none
     Conntrack,
+    /// Lost and refused connections while a host holds a million
+    Flows,
     /// What swarms of different sizes cost their managers
     Scale,
     /// An idle leader with 1,000 cron jobs, beside one with finished jobs and one with none
@@ -214,6 +216,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
         Name::Conntrack => report("conntrack", &conntrack::measure(agent, manager, rounds)?),
+        Name::Flows => million_flows::measure(agent, manager)?,
         Name::Cron => report("cron", &cron::measure(&manager, rounds)?),
         Name::Page => report("page", &page::measure(agent, manager, rounds)?),
         Name::Failover => {

@@ -8,6 +8,7 @@ pub(crate) mod forwarding;
 pub(crate) mod load_balancing;
 pub(crate) mod loading;
 pub(crate) mod memory;
+pub(crate) mod million_flows;
 mod mounts;
 pub(crate) mod objects;
 mod open_connections;
