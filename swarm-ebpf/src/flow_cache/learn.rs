@@ -2,7 +2,7 @@
 
 use swarm_abi::csum;
 use swarm_abi::flow::FlowEntry;
-use swarm_abi::hdr::ipproto;
+use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::VipClient;
 use swarm_abi::verdict::{Program, Verdict};
 
@@ -25,6 +25,8 @@ pub fn finish(cx: &mut Context, packet: Packet, program: Program, outcome: Outco
     // The key comes from the notes of the ends, which counting changes.
     let is_learned = cx.notes.may_be_learned
         && cx.notes.egress.get() != Egress::Other
+// A reset passes every policy, and other segments must not follow it.
+&& cx.tcp_flags & tcp::RST == 0
         && outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
     matrix::count(cx, packet, program, outcome);
     if is_learned && let Some(mut entry) = entry::at(cx.notes.index) {
