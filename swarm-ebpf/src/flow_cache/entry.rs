@@ -32,7 +32,10 @@ pub enum Tracking {
 /// One direction of a flow. The first cache line has all that a miss reads and writes.
 #[repr(C)]
 pub struct Entry {
+    /// [`Context::stamp`] when its route was found.
     pub stamp: u32,
+    /// [`Context::table_stamp`] when the slow path has decided.
+    pub table_stamp: u32,
     /// The interface through which the packets arrive.
     pub ifindex: u32,
     /// Their 5-tuple, inside the encapsulation if there is one.
@@ -58,6 +61,7 @@ pub struct Entry {
     pub serial: u16,
     pub slot: u32,
     pub verdict: Verdict,
+    /// With [`Egress::Node`]: the network and the node to which they are sent.
     pub outer: Outer,
     /// With [`Egress::Task`]: the host's end of the veth.
     pub receiver: u32,

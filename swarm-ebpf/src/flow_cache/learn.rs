@@ -7,13 +7,14 @@ use swarm_abi::maps::VipClient;
 use swarm_abi::verdict::{Program, Verdict};
 
 use super::entry::{self, Entry, Tracking};
+use super::renew;
 use crate::conntrack::rewrite;
 use crate::forward::flow_notes::Egress;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
 use crate::packet::{Bytes, Inner, L3, Packet};
 use crate::scratch::{self, Context};
-use crate::{config, maps, matrix, route};
+use crate::{config, maps, matrix};
 
 /// Counts a packet of the slow path in the traffic matrix, and caches what has become of it if the
 /// next ones of its flow can follow it.
@@ -35,7 +36,7 @@ pub fn finish(cx: &mut Context, packet: Packet, program: Program, outcome: Outco
 }
 
 #[global(learn_flow)]
-fn insert(cx: &mut Context, packet: Packet, verdict: Verdict) -> Option<()> {
+fn insert(cx: &Context, packet: Packet, verdict: Verdict) -> Option<()> {
     let tracking = tracking(cx, verdict)?;
     // A probe's result arrives from one node and leaves for another. The key does not say that a
     // packet has come through IPsec.
@@ -58,7 +59,7 @@ fn insert(cx: &mut Context, packet: Packet, verdict: Verdict) -> Option<()> {
     (entry.stamp, entry.ifindex, entry.is_encapsulated) =
         (cx.stamp(), packet.ifindex(), cx.notes.is_encapsulated);
     (entry.is_closing, entry.was_used, entry.may_have_moved) = (false, false, false);
-    (entry.verdict, entry.tracking) = (verdict, tracking);
+    (entry.verdict, entry.tracking, entry.table_stamp) = (verdict, tracking, cx.table_stamp());
     (entry.receiver, entry.backend) = (cx.notes.ifindex.get(), cx.notes.backend);
     (entry.slot, entry.serial) = (cx.ct.found.slot, cx.ct.found.serial);
     (entry.is_translated, entry.hops) = (is_translated, 0);
@@ -111,7 +112,7 @@ fn set_translation(entry: &mut Entry, flow: &FlowEntry) {
 }
 
 #[inline(always)]
-fn set_egress(cx: &mut Context, packet: Packet, entry: &mut Entry, egress: Egress) -> Option<()> {
+fn set_egress(cx: &Context, packet: Packet, entry: &mut Entry, egress: Egress) -> Option<()> {
     match egress {
         Egress::Task => {
             packet.read_words(0, &mut entry.headers[..3]).ok()?;
@@ -120,10 +121,9 @@ fn set_egress(cx: &mut Context, packet: Packet, entry: &mut Entry, egress: Egres
         }
         Egress::Node => by_family!(config::is_underlay_v6(), U => {
             packet.read_words(0, &mut entry.headers[..(L3 + U::ENCAP_LEN) / 4]).ok()?;
-            U::load_addr(packet, U::DST_OFFSET, &mut cx.tunnel.node).ok()?;
+            U::load_addr(packet, U::DST_OFFSET, &mut entry.outer.node).ok()?;
             entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
-            let peer = route::to_node(cx, packet, &cx.tunnel.node).ok()?;
-            scratch::copy(&mut entry.route, &peer.route);
+            renew::route_to_node(cx, packet, entry)?;
         }),
         Egress::Outside | Egress::Other => scratch::copy(&mut entry.route, &cx.egress),
     }

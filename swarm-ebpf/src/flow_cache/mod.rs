@@ -4,7 +4,8 @@
 //!
 //! | what can change | how a packet notices |
 //! |---|---|
-//! | the agent's maps, and with them every access check; routes | the entry's stamp, which lasts 134 ms at most |
+//! | the agent's maps, and with them every access check | the entry's table stamp, which lasts 4.3 s at most |
+//! | routes | its stamp, which lasts 134 ms at most; a TCP segment then looks the route up again |
 //! | the flow's record | the entry has its slot and serial number, and each packet updates it |
 //! | length, TTL | they are checked for each packet |
 //!
@@ -13,10 +14,11 @@
 //! (WireGuard or IPsec), and all packets while tracing is on. Packets that the ingress node forwards
 //! need no cache (`nat::mesh::relay`).
 //!
-//! - `entry`: the map; `send`: the fast path; `learn`: makes entries.
+//! - `entry`: the map; `send`: the fast path; `learn`: makes entries; `renew`: prolongs them.
 
 mod entry;
 mod learn;
+mod renew;
 mod send;
 
 pub use self::learn::finish;

@@ -6,6 +6,7 @@ use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::verdict::DropReason;
 
 use super::entry::{self, Entry, Tracking};
+use super::renew::renew;
 use crate::conntrack::{table, track};
 use crate::forward::flow_notes::Egress;
 use crate::forward::{encap, path_mtu};
@@ -14,7 +15,7 @@ use crate::ip::{self, Family, by_family};
 use crate::observe::{ends, service_stats};
 use crate::packet::{Bytes, CsumChange, Inner, Packet};
 use crate::scratch::Context;
-use crate::shared::load;
+use crate::shared::{field, load};
 use crate::{config, matrix};
 
 /// Sends and counts a packet of a cached flow. `None`: the packet is unchanged, and takes the slow
@@ -33,14 +34,20 @@ pub fn forward(cx: &mut Context, packet: Packet, is_from_task: bool) -> Option<O
     cx.notes.index = entry::index(cx, ifindex);
     let entry = &mut *entry::at(cx.notes.index)?;
     let (is_current, is_theirs) = (entry.stamp == cx.stamp(), entry.is_of(cx, ifindex));
-    if is_theirs && is_current {
+    if is_theirs
+        && (is_current || (cx.tuple.proto == ipproto::TCP && entry.table_stamp == cx.table_stamp()))
+    {
         cx.notes.may_be_learned = true;
+        if !is_current {
+            renew(cx, packet, entry)?;
+        }
         return follow(cx, packet, is_from_task, entry);
     }
     if is_theirs && !entry.was_used {
-        // A flow with a few packets a second would only pay for writing entries. It gets one if its
-        // next packet comes within this stamp.
-        (entry.stamp, entry.egress) = (cx.stamp(), Egress::Other);
+        // A flow with rare packets would only pay for writing entries. It gets one if its next packet
+        // comes while that would last.
+        (entry.stamp, entry.table_stamp) = (cx.stamp(), cx.table_stamp());
+        entry.egress = Egress::Other;
     } else {
         // With more flows than entries, those that have one keep it.
         cx.notes.may_be_learned = !is_current || entry.is_closing || entry.egress == Egress::Other;
@@ -85,8 +92,7 @@ fn follow(
     Some(Ok(entry.verdict))
 }
 
-/// Has conntrack see the packet. `None` unless its flow is still that of the entry. The flow's
-/// timestamp stays: the slow path sets it whenever the entry has expired.
+/// Has conntrack see the packet. `None` unless its flow is still that of the entry.
 #[inline(always)]
 fn update_flow(cx: &mut Context, entry: &mut Entry) -> Option<()> {
     entry.is_closing |= cx.tcp_flags & (tcp::FIN | tcp::RST) != 0;
@@ -98,7 +104,10 @@ fn update_flow(cx: &mut Context, entry: &mut Entry) -> Option<()> {
     if track::is_mid_flow(cx, flow) {
         let is_plausible = entry.tracking != Tracking::Client
             || tcp_window::continues(&flow.snapshot(), cx.tcp_flags, cx.seq, cx.acked);
-        return is_plausible.then(|| track::acknowledge(cx, flow, is_reply));
+        return is_plausible.then(|| {
+            field!(flow.seen_s).update(cx.now_s());
+            track::acknowledge(cx, flow, is_reply);
+        });
     }
     if entry.may_have_moved {
         return None; // the slow path may have to probe for it

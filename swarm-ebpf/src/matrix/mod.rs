@@ -65,6 +65,19 @@ pub fn count_cached(packet: Packet, is_from_task: bool, tally: &Tally, payload: 
     }
 }
 
+/// Samples the round-trip time for a segment that renews its entry in the flow cache. `None` if the
+/// entry's edge does not exist, which only the slow path makes.
+#[inline(always)]
+pub fn sample_cached(cx: &Context, packet: Packet, tally: &Tally) -> Option<()> {
+    if tally.is_counted {
+        let counts = edges::find_of(tally)?;
+        if tally.is_timed && cx.tcp_flags & tcp::RST == 0 {
+            edges::add_rtt(counts, TcpSocket::rtt_us(packet));
+        }
+    }
+    Some(())
+}
+
 #[inline(always)]
 fn add(
     counts: &Shared<EdgeCounts>,
@@ -152,6 +165,8 @@ fn count_sent(cx: &mut Context, packet: Packet, is_from_task: bool, verdict: Ver
     let payload = cx.ends.payload * u32::from(is_counted);
     let is_answered = cx.ends.tally.is_reply && !is_reset;
     let counts = known.or_else(|| edges::open(&mut cx.ends.tally, is_answered, payload));
+    // A server's measurements include the delayed acknowledgements of its client.
+    cx.ends.tally.is_timed = is_from_task && (is_for_outside || !cx.ends.tally.is_reply);
     cx.ends.tally.is_counted = is_counted;
     if let Some(counts) = counts {
         field!(counts.connections).add(u64::from(is_new));
@@ -162,8 +177,7 @@ fn count_sent(cx: &mut Context, packet: Packet, is_from_task: bool, verdict: Ver
             is_reset,
             socket.retransmissions,
         );
-        // A server's measurements include the delayed acknowledgements of its client.
-        if (is_for_outside || !cx.ends.tally.is_reply) && !tcp::is_syn_or_rst(flags) {
+        if cx.ends.tally.is_timed && !tcp::is_syn_or_rst(flags) {
             edges::add_rtt(counts, socket.rtt_us);
         }
     }

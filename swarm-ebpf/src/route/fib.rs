@@ -244,6 +244,21 @@ fn find_route(cx: &mut Context, packet: Packet, is_masqueraded: bool) -> Result<
     resolve(cx.side(), params, packet.context(), &mut cx.egress, false)
 }
 
+/// Finds the route for packets of the current protocol with this source and destination.
+#[inline(always)]
+pub fn between(
+    cx: &Context,
+    packet: Packet,
+    [src, dst]: [&Addr; 2],
+    [sport_be, dport_be]: [u16; 2],
+    route: &mut Route,
+) -> Result<(), DropReason> {
+    let params = &mut *cx.fib.borrow().ok_or(DropReason::NoRoute)?;
+    prepare(params, src, dst, dport_be, true);
+    (params.l4_protocol, params.sport) = (cx.tuple.proto, sport_be);
+    resolve(cx.side(), params, packet.context(), route, false)
+}
+
 /// Finds the route from the node to the source of a packet. [`Context::egress`] has it then.
 #[global(find_route_back)]
 pub fn back(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {

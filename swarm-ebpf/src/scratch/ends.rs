@@ -12,6 +12,8 @@ pub struct Tally {
     pub is_reply: bool,
     /// This node counts them. If not, the other fields mean nothing.
     pub is_counted: bool,
+    /// Their socket's round-trip time is sampled.
+    pub is_timed: bool,
 }
 
 /// The notes of one packet.

@@ -70,7 +70,19 @@ pub struct TcpSocket {
     pub retransmissions: u32,
 }
 
+/// The kernel keeps eight times the value (`struct tcp_sock`, linux/tcp.h).
+#[inline(always)]
+fn rtt_us(info: &Shared<aya_ebpf::bindings::bpf_tcp_sock>) -> u32 {
+    load!(info.srtt_us).div_ceil(8)
+}
+
 impl TcpSocket {
+    /// Reads only the round-trip time, for a TCP segment from a veth.
+    #[inline(always)]
+    pub fn rtt_us(packet: Packet) -> u32 {
+        kernel::info(packet.socket()).map_or(0, rtt_us)
+    }
+
     /// Takes the figures of a packet's socket. `is_own`: the packet is a TCP segment from a veth. One
     /// from the underlay still has its socket if the other node is a namespace of this machine.
     #[inline(always)]
@@ -79,8 +91,7 @@ impl TcpSocket {
             return Self::default();
         };
         Self {
-            // The kernel keeps eight times the value (`struct tcp_sock`, linux/tcp.h).
-            rtt_us: load!(info.srtt_us).div_ceil(8),
+            rtt_us: rtt_us(info),
             retransmissions: match load!(info.total_retrans) {
                 0 => 0,
                 _ => take_retransmissions(packet),

@@ -15,7 +15,7 @@ mod vip;
 
 use swarm_abi::verdict::{Program, Verdict};
 
-pub use self::packets::{count_packet, is_balanced};
+pub use self::packets::{count_packet, is_balanced, note_segment};
 use crate::socket::SockAddr;
 
 /// What a program returns to let the process proceed, or to have its call fail with `EPERM`.

@@ -46,19 +46,29 @@ pub fn count_packet(cx: &mut Context, packet: Packet) {
 /// Writes the time into the socket's record. A UDP socket gets its record here.
 #[inline(always)]
 fn note_activity(cx: &Context, packet: Packet, state: &Shared<SocketLbState>, port: u16) {
-    // SAFETY: valid context.
-    let cookie = unsafe { bpf_get_socket_cookie(packet.context()) };
-    let seen_s = cx.now_s();
-    if load!(state.proto) != ipproto::TCP {
-        let Some(mut record) = scratch::keys().and_then(|keys| keys.socket.borrow()) else {
-            return;
-        };
-        state.copy_to(&mut record.state);
-        (record.seen_s, record.port, record.tcp_state) = (seen_s, port, 0);
-        // A full map evicts.
-        let _full = UDP_SOCKETS.insert(&cookie, &*record, 0);
-    } else if let Some(record) = TCP_SOCKETS.shared(&cookie) {
-        // An element that is given to another socket meanwhile is as new.
-        store!(record.seen_s, seen_s);
+    if load!(state.proto) == ipproto::TCP {
+        return note_segment(cx, packet);
     }
+    let Some(mut record) = scratch::keys().and_then(|keys| keys.socket.borrow()) else {
+        return;
+    };
+    state.copy_to(&mut record.state);
+    (record.seen_s, record.port, record.tcp_state) = (cx.now_s(), port, 0);
+    // A full map evicts.
+    let _full = UDP_SOCKETS.insert(&cookie(packet), &*record, 0);
+}
+
+/// Writes the time into the record of a TCP socket.
+#[inline(always)]
+pub fn note_segment(cx: &Context, packet: Packet) {
+    // An element that is given to another socket meanwhile is as new.
+    if let Some(record) = TCP_SOCKETS.shared(&cookie(packet)) {
+        store!(record.seen_s, cx.now_s());
+    }
+}
+
+#[inline(always)]
+fn cookie(packet: Packet) -> u64 {
+    // SAFETY: valid context.
+    unsafe { bpf_get_socket_cookie(packet.context()) }
 }
