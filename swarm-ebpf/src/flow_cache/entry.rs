@@ -49,6 +49,8 @@ pub struct Entry {
     pub is_closing: bool,
     /// Whether a packet has followed it.
     pub was_used: bool,
+    /// Whether a SYN or its reply has made it, and no other segment has come since.
+    pub is_opening: bool,
     /// Whether the packets get the addresses and ports of `to`.
     pub is_translated: bool,
     /// By how much their TTL is decremented.
@@ -100,6 +102,12 @@ impl Entry {
                         cx.notes.outer.macs[1],
                     )
                     && ip::is_same_node(&self.outer.node, &cx.notes.outer.node)))
+    }
+
+    /// Whether another flow may take it. With more flows than entries, the busy ones keep theirs.
+    #[inline(always)]
+    pub fn is_free(&self, cx: &Context) -> bool {
+        self.stamp != cx.stamp() || self.is_closing || self.egress == Egress::Other
     }
 
     /// A number that changes when a flow may have been made for the packets of an entry without one:

@@ -1,19 +1,20 @@
 //! Makes an entry from a packet that the slow path has sent.
 
-use swarm_abi::csum;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::VipClient;
 use swarm_abi::verdict::{Program, Verdict};
+use swarm_abi::{csum, mac};
 
 use super::entry::{self, Entry, Tracking};
 use super::renew;
 use crate::conntrack::rewrite;
+use crate::forward::encap::Headers;
 use crate::forward::flow_notes::Egress;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
 use crate::packet::{Bytes, Inner, L3, Packet};
-use crate::scratch::{self, Context};
+use crate::scratch::{self, Ask, Context};
 use crate::{config, maps, matrix};
 
 /// Counts a packet of the slow path in the traffic matrix, and caches what has become of it if the
@@ -29,6 +30,7 @@ pub fn finish(cx: &mut Context, packet: Packet, program: Program, outcome: Outco
 // A reset passes every policy, and other segments must not follow it.
 && cx.tcp_flags & tcp::RST == 0
         && outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
+    cx.notes.may_be_learned = is_learned;
     matrix::count(cx, packet, program, outcome);
     if is_learned && let Some(mut entry) = entry::at(cx.notes.index) {
         scratch::copy(&mut entry.tally, &cx.ends.tally);
@@ -62,6 +64,7 @@ fn insert(cx: &Context, packet: Packet, verdict: Verdict) -> Option<()> {
     (entry.verdict, entry.tracking, entry.table_stamp) = (verdict, tracking, cx.table_stamp());
     (entry.receiver, entry.backend) = (cx.notes.ifindex.get(), cx.notes.backend);
     (entry.slot, entry.serial) = (cx.ct.found.slot, cx.ct.found.serial);
+    entry.is_opening = cx.tcp_flags & tcp::SYN != 0;
     (entry.is_translated, entry.hops) = (is_translated, 0);
     if tracking == Tracking::None {
         entry.known_vip_use = entry.vip_use(cx.notes.egress.get());
@@ -123,9 +126,21 @@ fn set_egress(cx: &Context, packet: Packet, entry: &mut Entry, egress: Egress) -
             packet.read_words(0, &mut entry.headers[..(L3 + U::ENCAP_LEN) / 4]).ok()?;
             U::load_addr(packet, U::DST_OFFSET, &mut entry.outer.node).ok()?;
             entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
+            if tcp::is_syn(cx.tcp_flags) && cx.search.ask != Ask::Nothing {
+                name_backend::<U>(&mut entry.headers, cx.search.backend_be);
+            }
             renew::route_to_node(cx, packet, entry)?;
         }),
         Egress::Outside | Egress::Other => scratch::copy(&mut entry.route, &cx.egress),
     }
     (entry.route.is_ipsec == 0).then(|| entry.egress = egress)
+}
+
+/// Replaces the request in the inner destination of a SYN (`failover::ask`) by the backend's address.
+#[inline(always)]
+fn name_backend<U: Family>(headers: &mut Headers, backend_be: u32) {
+    const { assert!(U::ENCAP_LEN % 4 == 2) }
+    let at = U::ENCAP_LEN / 4;
+    let ([a, b, ..], [c, d, ..]) = (headers[at].to_ne_bytes(), mac::of([0; 4]));
+    (headers[at], headers[at + 1]) = (u32::from_ne_bytes([a, b, c, d]), backend_be);
 }

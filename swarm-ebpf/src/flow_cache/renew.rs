@@ -13,19 +13,21 @@ use crate::scratch::{self, Context};
 use crate::{maps, matrix, policy, route, socket_lb};
 
 /// Repeats the part of the slow path that depends on the host's routes or on the time. `None` leaves
-/// the packet to that path.
+/// the packet to that path. The first segment after the handshake comes here too.
 #[global(renew_cached_flow)]
 pub fn renew(cx: &Context, packet: Packet, entry: &mut Entry) -> Option<()> {
     // The ports of a closed connection may be another one's by now.
     if entry.is_closing || entry.egress == Egress::Other {
         return None;
     }
-    check_routes(cx, packet, entry)?;
-    if entry.backend.service != 0 && entry.tracking == Tracking::None {
-        socket_lb::note_segment(cx, packet);
+    if entry.stamp != cx.stamp() {
+        check_routes(cx, packet, entry)?;
+        if entry.backend.service != 0 && entry.tracking == Tracking::None {
+            socket_lb::note_segment(cx, packet);
+        }
     }
     matrix::sample_cached(cx, packet, &entry.tally)?;
-    entry.stamp = cx.stamp();
+    (entry.stamp, entry.is_opening) = (cx.stamp(), false);
     Some(())
 }
 

@@ -22,23 +22,24 @@ use crate::{config, matrix};
 /// path.
 #[inline(always)]
 pub fn forward(cx: &mut Context, packet: Packet, is_from_task: bool) -> Option<Outcome> {
-    // A SYN may get another backend than the last connection had, and may ask for one.
-    if cx.tcp_flags & tcp::SYN != 0
-        || !cx.is_whole_tcp_or_udp()
-        || cx.is_traced()
-        || packet.mark() != 0
-    {
+    if !cx.is_whole_tcp_or_udp() || cx.is_traced() || packet.mark() != 0 {
         return None;
     }
     let ifindex = packet.ifindex();
     cx.notes.index = entry::index(cx, ifindex);
     let entry = &mut *entry::at(cx.notes.index)?;
     let (is_current, is_theirs) = (entry.stamp == cx.stamp(), entry.is_of(cx, ifindex));
+
+    if cx.tcp_flags & tcp::SYN != 0 {
+        // It may get another backend than the last connection had, and may ask for one.
+        cx.notes.may_be_learned = is_theirs || entry.is_free(cx);
+        return None;
+    }
     if is_theirs
         && (is_current || (cx.tuple.proto == ipproto::TCP && entry.table_stamp == cx.table_stamp()))
     {
         cx.notes.may_be_learned = true;
-        if !is_current {
+        if !is_current || entry.is_opening {
             renew(cx, packet, entry)?;
         }
         return follow(cx, packet, is_from_task, entry);
@@ -49,8 +50,8 @@ pub fn forward(cx: &mut Context, packet: Packet, is_from_task: bool) -> Option<O
         (entry.stamp, entry.table_stamp) = (cx.stamp(), cx.table_stamp());
         entry.egress = Egress::Other;
     } else {
-        // With more flows than entries, those that have one keep it.
-        cx.notes.may_be_learned = !is_current || entry.is_closing || entry.egress == Egress::Other;
+        // A SYN flood keeps no connection from its entry.
+        cx.notes.may_be_learned = entry.is_free(cx) || entry.is_opening;
     }
     None
 }

@@ -19,3 +19,11 @@ pub fn egress(cx: &Context, egress: Egress, ifindex: u32) {
     cx.notes.egress.set(egress);
     cx.notes.ifindex.set(ifindex);
 }
+
+/// Notes the task that has accepted an offered packet, as the later packets of its flow name it.
+#[inline(always)]
+pub fn set_inner_destination(cx: &mut Context) {
+    let [head @ .., fifth, sixth] = cx.tunnel.mac;
+    let [_, _, first, second] = cx.notes.outer.macs[1].to_ne_bytes();
+    cx.notes.outer.macs = [head, [fifth, sixth, first, second]].map(u32::from_ne_bytes);
+}

@@ -85,7 +85,7 @@ pub fn share_ports(cx: &mut Context) {
 
 /// Writes the edge of a packet in one direction into its notes.
 #[inline(always)]
-fn set_edge(ends: &mut Ends, is_reply: bool) {
+pub fn set_edge(ends: &mut Ends, is_reply: bool) {
     let tuple = &ends.tuple;
     let (source, destination, port_be) = if is_reply {
         (ends.destination, ends.source, tuple.sport_be)

@@ -137,8 +137,9 @@ fn count_sent(cx: &mut Context, packet: Packet, is_from_task: bool, verdict: Ver
         return;
     }
     let socket = TcpSocket::of(packet, is_from_task && is_tcp);
-    // The reply to a SYN counts for the connection.
-    if tcp::is_syn(flags) && cx.ends.payload | socket.retransmissions == 0 {
+    // The reply to a SYN counts for the connection, and makes its edge.
+    let is_bare_syn = tcp::is_syn(flags) && cx.ends.payload | socket.retransmissions == 0;
+    if is_bare_syn && !cx.notes.may_be_learned {
         return;
     }
     let is_for_outside = cx.ends.destination == PARTY_OUTSIDE;
@@ -146,6 +147,11 @@ fn count_sent(cx: &mut Context, packet: Packet, is_from_task: bool, verdict: Ver
         || !parties::complete(cx, direction)
         || !has_container(&cx.ends)
     {
+        return;
+    }
+    if is_bare_syn {
+        direction::set_edge(&mut cx.ends, false);
+        (cx.ends.tally.is_counted, cx.ends.tally.is_timed) = (true, is_from_task);
         return;
     }
     let known = direction::orient_at_once(cx, direction).or_else(|| {

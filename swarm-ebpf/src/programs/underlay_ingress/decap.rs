@@ -8,7 +8,7 @@ use swarm_abi::maps::{ENDPOINT_HOST, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, RO
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::coalesced;
-use crate::forward::encap;
+use crate::forward::{encap, flow_notes};
 use crate::global::{Outcome, global};
 use crate::lb::Search;
 use crate::maps::Endpoint;
@@ -49,6 +49,7 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
     let vni = parsed?;
     policy::check_encryption(cx, vni, packet.ifindex())?;
     if matches!(step, Some(HandoffStep::Refused | HandoffStep::Listening)) {
+        cx.notes.may_be_learned = false;
         shrink(cx, packet)?;
         return handoff::resend(cx, packet, vni)
             .unwrap_or_else(|| mesh::from_ingress_node(cx, packet));
@@ -57,6 +58,9 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
         shrink(cx, packet)?;
         encap::to_node(cx, packet, vni, &cx.tunnel.node, &cx.tunnel.mac)?;
         return Ok(Verdict::SynReturned);
+    }
+    if step.is_some() {
+        flow_notes::set_inner_destination(cx);
     }
     if vni == INGRESS_FORWARD_VNI {
         shrink(cx, packet)?;
