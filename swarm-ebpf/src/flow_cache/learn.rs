@@ -9,7 +9,7 @@ use swarm_abi::{csum, mac};
 use super::entry::{self, Entry, Tracking};
 use super::renew;
 use crate::conntrack::rewrite;
-use crate::forward::encap::Headers;
+use crate::forward::encap::{self, Headers};
 use crate::forward::flow_notes::Egress;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
@@ -125,6 +125,7 @@ fn set_egress(cx: &Context, packet: Packet, entry: &mut Entry, egress: Egress) -
         Egress::Node => by_family!(config::is_underlay_v6(), U => {
             packet.read_words(0, &mut entry.headers[..(L3 + U::ENCAP_LEN) / 4]).ok()?;
             U::load_addr(packet, U::DST_OFFSET, &mut entry.outer.node).ok()?;
+            entry.outer.vni = encap::vni_of(packet).ok()?;
             entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
             if tcp::is_syn(cx.tcp_flags) && cx.search.ask != Ask::Nothing {
                 name_backend::<U>(&mut entry.headers, cx.search.backend_be);

@@ -3,6 +3,7 @@
 //!
 //! UDP is not renewed: the slow path keeps its flows alive for the policies and the traffic matrix.
 
+use swarm_abi::maps::is_encrypted;
 use swarm_abi::verdict::Verdict;
 
 use super::entry::{Entry, Tracking};
@@ -50,8 +51,13 @@ fn check_routes(cx: &Context, packet: Packet, entry: &mut Entry) -> Option<()> {
 pub fn route_to_node(cx: &Context, packet: Packet, entry: &mut Entry) -> Option<()> {
     let mut peer = route::to_node(cx, packet, &entry.outer.node).ok()?;
     scratch::copy(&mut entry.route, &peer.route);
-    // If no packet has told the kernel yet, this entry's next one does.
-    peer.route.is_in_use = true;
+    if is_encrypted(entry.outer.vni) {
+        let (node, route) = (&entry.outer.node, &mut entry.route);
+        route.use_wireguard(maps::secure_interface(cx, node), node);
+    } else {
+        // If no packet has told the kernel yet, this entry's next one does.
+        peer.route.is_in_use = true;
+    }
     (entry.route.is_ipsec == 0).then_some(())
 }
 

@@ -126,6 +126,7 @@ fn send_encrypted(
         return Err(DropReason::NoTunnel);
     }
     write_to(cx, packet, vni, node, inner)?;
+    flow_notes::egress(cx, Egress::Node, 0);
     // The tunnel finds the node by its address.
     let mut next_hop_be = [0; 4];
     ip::write_kernel_addr(&mut next_hop_be, node);

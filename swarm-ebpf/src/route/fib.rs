@@ -13,7 +13,7 @@ use aya_ebpf::bindings::{bpf_fib_lookup, bpf_fib_lookup__bindgen_ty_1};
 use core::ffi::c_void;
 use swarm_abi::Addr;
 use swarm_abi::flow::FiveTuple;
-use swarm_abi::hdr::{EthHdr, ipproto};
+use swarm_abi::hdr::{EthHdr, WIREGUARD_LEN, ipproto};
 use swarm_abi::maps::{LocalAddressKey, NicKey};
 use swarm_abi::verdict::DropReason;
 
@@ -84,6 +84,15 @@ impl Route {
         if is_selected {
             self.mtu = self.mtu.saturating_sub(ipsec::OVERHEAD);
         }
+    }
+
+    /// Makes the route to a node one through its encrypted tunnel, which finds the node by its address.
+    #[inline(always)]
+    pub fn use_wireguard(&mut self, ifindex: u32, node: &Addr) {
+        (self.ifindex, self.has_macs) = (ifindex, 0);
+        self.family = by_family!(config::is_underlay_v6(), U => U::AF).into();
+        ip::write_kernel_addr(&mut self.next_hop_be, node);
+        self.mtu = self.mtu.saturating_sub(WIREGUARD_LEN);
     }
 
     /// Copies the next hop, if the lookup has named one.

@@ -93,6 +93,9 @@ fn from_outside(cx: &mut Context, packet: Packet) -> Outcome {
     if let Err(reason) = ip::parse(packet, &mut cx.parsed) {
         return unparsed(cx, packet, reason);
     }
+    if is_wireguard(cx) {
+        return Ok(Verdict::Pass);
+    }
     if let Some(outcome) = at_link_layer(cx, packet) {
         return outcome;
     }
@@ -134,6 +137,25 @@ fn from_outside(cx: &mut Context, packet: Packet) -> Outcome {
         fragments::forget(cx);
     }
     outcome
+}
+
+/// Whether a datagram is one of the encrypted tunnel from another node, which uses the two ports after
+/// the data path's. A download has one for each segment.
+#[inline(always)]
+fn is_wireguard(cx: &Context) -> bool {
+    let is_its = |port_be| {
+        matches!(
+            u16::from_be(port_be).wrapping_sub(u16::from_be(config::data_path_port_be())),
+            1 | 2
+        )
+    };
+    let tuple = &cx.tuple;
+    tuple.proto == ipproto::UDP
+        && is_its(tuple.dport_be)
+        && is_its(tuple.sport_be)
+        && !cx.fragment
+        && config::is_data_path_addr(0, &tuple.dst)
+        && maps::secure_interface(cx, &tuple.src) != 0
 }
 
 #[inline(always)]
