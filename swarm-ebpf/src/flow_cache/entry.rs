@@ -89,7 +89,7 @@ impl Entry {
     #[inline(always)]
     pub fn is_of(&self, cx: &Context, ifindex: u32) -> bool {
         let own = &self.tuple;
-        ip::word(own.sport_be, own.dport_be) == cx.ports_be()
+        (own.sport_be, own.dport_be) == (cx.tuple.sport_be, cx.tuple.dport_be)
             && own.src == cx.tuple.src
             && own.dst == cx.tuple.dst
             && (own.proto, self.ifindex) == (cx.tuple.proto, ifindex)

@@ -42,7 +42,11 @@ pub fn forward(cx: &mut Context, packet: Packet, is_from_task: bool) -> Option<O
         if !is_current || entry.is_opening {
             renew(cx, packet, entry)?;
         }
-        return follow(cx, packet, is_from_task, entry);
+        return if is_from_task {
+            follow_from_task(cx, packet, entry)
+        } else {
+            follow_from_underlay(cx, packet, entry)
+        };
     }
     if is_theirs && !entry.was_used {
         // A flow with rare packets would only pay for writing entries. It gets one if its next packet
@@ -56,7 +60,17 @@ pub fn forward(cx: &mut Context, packet: Packet, is_from_task: bool) -> Option<O
     None
 }
 
-#[global(follow_cached_flow)]
+#[global]
+fn follow_from_task(cx: &mut Context, packet: Packet, entry: &mut Entry) -> Option<Outcome> {
+    follow(cx, packet, true, entry)
+}
+
+#[global]
+fn follow_from_underlay(cx: &mut Context, packet: Packet, entry: &mut Entry) -> Option<Outcome> {
+    follow(cx, packet, false, entry)
+}
+
+#[inline(always)]
 fn follow(
     cx: &mut Context,
     packet: Packet,
@@ -86,7 +100,7 @@ fn follow(
         service_stats::packet(entry.backend, length, false, cx.is_request);
     }
     if entry.tally.is_counted {
-        let outer_len = u32::from(entry.is_encapsulated) * ip::encap_len() as u32;
+        let outer_len = u32::from(!is_from_task && entry.is_encapsulated) * ip::encap_len() as u32;
         let payload = ends::payload(cx, length.wrapping_sub(outer_len));
         matrix::count_cached(packet, is_from_task, &entry.tally, payload, cx.tcp_flags);
     }

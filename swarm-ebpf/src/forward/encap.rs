@@ -3,7 +3,7 @@
 use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_abi::Addr;
 use swarm_abi::flow::{self, FiveTuple};
-use swarm_abi::hdr::{EthHdr, TunnelHdr, VxlanHdr, ipproto, ipv4, udp};
+use swarm_abi::hdr::{EthHdr, TunnelHdr, VxlanHdr, ipproto, ipv4};
 use swarm_abi::maps::{INGRESS_RETURN_VNI, PEER_GRO, PEER_GRO_REPLIES, is_encrypted};
 use swarm_abi::verdict::{DropReason, Verdict};
 
@@ -21,6 +21,10 @@ use crate::{config, maps, route};
 #[inline(always)]
 pub fn is_for_this_node(bytes: impl Bytes, node: &mut Addr) -> bool {
     by_family!(config::is_underlay_v6(), U => {
+        // SAFETY: this function calls no helper.
+        let Some(bytes) = (unsafe { bytes.head(U::L4 + 4) }) else {
+            return false;
+        };
         bytes.load(L3 - 2) == Ok(U::ETHER_TYPE_BE)
             && U::peek(bytes).is_some_and(|header| header.proto == ipproto::UDP)
             && bytes.load(U::L4 + 2) == Ok(config::data_path_port_be())
@@ -33,8 +37,12 @@ pub fn is_for_this_node(bytes: impl Bytes, node: &mut Addr) -> bool {
 /// The network of such a frame.
 #[inline(always)]
 pub fn vni_of(bytes: impl Bytes) -> Result<u32, DropReason> {
-    let header: VxlanHdr = bytes.load(ip::encap_len() + L3 - size_of::<TunnelHdr>() + udp::LEN)?;
-    header.vni().ok_or(DropReason::UnknownVni)
+    let words = bytes.load_words(ip::encap_len() - size_of::<VxlanHdr>());
+    let [flags, vni_be] = words.ok_or(DropReason::Truncated)?;
+    let has_vni = flags & ip::word(VxlanHdr::new(0).flags_be, 0) != 0;
+    has_vni
+        .then_some(u32::from_be(vni_be) >> 8)
+        .ok_or(DropReason::UnknownVni)
 }
 
 /// Sends a task's packet that was not translated to another node. If it is too long, the sender
@@ -174,6 +182,8 @@ pub fn write_headers(
         ip::word(vxlan.vni_be[0], vxlan.vni_be[1]),
     ];
     by_family!(config::is_underlay_v6(), U => {
+        // SAFETY: this function calls no helper.
+        let bytes = unsafe { bytes.head(U::ENCAP_LEN + L3) }.ok_or(DropReason::Rewrite)?;
         bytes.store(U::ENCAP_LEN, inner)?;
         bytes.store_words(U::L4, &words)?;
         U::write_outer(bytes, ends, udp_len, sport_be)
@@ -190,6 +200,8 @@ pub fn repeat_headers<U: Family>(
     headers: &Headers,
     inner_len: u16,
 ) -> Result<(), DropReason> {
+    // SAFETY: this function calls no helper.
+    let bytes = unsafe { bytes.head(U::ENCAP_LEN + L3) }.ok_or(DropReason::Rewrite)?;
     bytes.store_words(0, &headers[..(U::L4 + size_of::<TunnelHdr>()) / 4])?;
     U::set_outer_len(bytes, udp_len(inner_len))?;
     bytes.store(U::L4 + 4, &udp_len(inner_len).to_be())

@@ -11,14 +11,7 @@ pub fn parse(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
     let proto = parsed.tuple.proto;
     (parsed.icmp_kind, parsed.is_request) = (255, proto != ipproto::TCP);
     if proto == ipproto::TCP && !parsed.is_later_fragment {
-        let words = bytes.load_words(parsed.l4());
-        let [ports_be, seq, acked, word, _] = words.ok_or(DropReason::Truncated)?;
-        let [data_offset, flags, ..] = word.to_ne_bytes();
-        set_ports(parsed, ports_be);
-        parsed.tcp_flags = flags & (tcp::FIN | tcp::SYN | tcp::RST | tcp::ACK);
-        (parsed.is_request, parsed.header_len) = (flags & tcp::PSH != 0, (data_offset >> 4) * 4);
-        (parsed.seq, parsed.acked) = (u32::from_be(seq), u32::from_be(acked));
-        return Ok(());
+        return parse_tcp(bytes, parsed.l4(), parsed);
     }
     set_ports(parsed, 0);
     (
@@ -51,6 +44,19 @@ pub fn parse(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
     let [ports_be, _] = bytes.load_words(parsed.l4()).ok_or(DropReason::Truncated)?;
     set_ports(parsed, ports_be);
     parsed.header_len = udp::LEN as u8;
+    Ok(())
+}
+
+/// Parses the TCP header at an offset.
+#[inline(always)]
+pub fn parse_tcp(bytes: impl Bytes, l4: usize, parsed: &mut Parsed) -> Result<(), DropReason> {
+    let words = bytes.load_words(l4);
+    let [ports_be, seq, acked, word, _] = words.ok_or(DropReason::Truncated)?;
+    let [data_offset, flags, ..] = word.to_ne_bytes();
+    set_ports(parsed, ports_be);
+    parsed.tcp_flags = flags & (tcp::FIN | tcp::SYN | tcp::RST | tcp::ACK);
+    (parsed.is_request, parsed.header_len) = (flags & tcp::PSH != 0, (data_offset >> 4) * 4);
+    (parsed.seq, parsed.acked) = (u32::from_be(seq), u32::from_be(acked));
     Ok(())
 }
 

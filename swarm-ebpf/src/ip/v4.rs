@@ -14,6 +14,25 @@ const WITHOUT_OPTIONS: u8 = 0x45;
 /// IPv4 without options.
 pub struct V4;
 
+impl V4 {
+    /// Parses a header of this protocol that has no options and is no fragment's.
+    #[inline(always)]
+    pub(super) fn parse_whole(bytes: impl Bytes, proto: u8, parsed: &mut Parsed) -> Option<()> {
+        let ip: Ipv4Hdr = bytes.load(L3).ok()?;
+        if ip.proto != proto
+            || ip.version_ihl != WITHOUT_OPTIONS
+            || ip.fragment_be & ipv4::FRAGMENT_BE != 0
+        {
+            return None;
+        }
+        (parsed.tuple.proto, parsed.ttl, parsed.l4) = (proto, ip.ttl, Self::L4 as u8);
+        (parsed.ip_len, parsed.id_be) = (u16::from_be(ip.len_be), ip.id_be.into());
+        (parsed.fragment, parsed.is_later_fragment) = (false, false);
+        parsed.dont_fragment = ip.fragment_be & ipv4::DF_BE != 0;
+        Some(())
+    }
+}
+
 impl Family for V4 {
     const IS_V6: bool = false;
     const AF: u8 = 2;

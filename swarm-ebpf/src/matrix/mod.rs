@@ -91,8 +91,12 @@ fn add(
     } else {
         field!(counts.sent_bytes).add(u64::from(payload));
     }
-    field!(counts.resets).add(u64::from(is_reset));
-    field!(counts.retransmissions).add(u64::from(retransmissions));
+    if is_reset {
+        field!(counts.resets).add(1);
+    }
+    if retransmissions != 0 {
+        field!(counts.retransmissions).add(u64::from(retransmissions));
+    }
 }
 
 #[inline(always)]

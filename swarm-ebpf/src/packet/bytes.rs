@@ -44,6 +44,16 @@ pub trait Bytes: Copy {
         if at + len > end { None } else { Some(at) }
     }
 
+    /// The first bytes, which need no further check of their bounds.
+    ///
+    /// # Safety
+    ///
+    /// No helper may change the packet while the result is used.
+    #[inline(always)]
+    unsafe fn head(self, len: usize) -> Option<Head> {
+        self.at(0, len).map(|start| Head { start, len })
+    }
+
     /// Reads a header, which takes a tenth of the time of a helper call.
     #[inline(always)]
     fn load<T: Wire>(self, offset: usize) -> Result<T, DropReason> {
@@ -103,6 +113,25 @@ pub trait Bytes: Copy {
             unsafe { unaligned::write((at + 4 * index) as *mut u32, *word) };
         }
         Ok(())
+    }
+}
+
+/// The beginning of a frame. Its length is a constant, so the compiler checks each access.
+#[derive(Clone, Copy)]
+pub struct Head {
+    start: usize,
+    len: usize,
+}
+
+impl Bytes for Head {
+    #[inline(always)]
+    fn bounds(self) -> (usize, usize) {
+        (self.start, self.start + self.len)
+    }
+
+    #[inline(always)]
+    fn at(self, offset: usize, len: usize) -> Option<usize> {
+        (offset + len <= self.len).then_some(self.start + offset)
     }
 }
 

@@ -19,7 +19,7 @@ use crate::scratch::Context;
 const CHECKSUM_PARTIAL: u64 = 3;
 
 /// A `struct sk_buff`, as far as it is read.
-type Words = [u64; SkbLayout::BYTES / 8];
+type Words = [u64; SkbLayout::BYTES.next_power_of_two() / 8];
 
 /// Refuses a packet whose checksum would be written into its headers, except where it belongs. In
 /// the payload it does no harm: tunnels inside tasks have it there.
@@ -80,6 +80,5 @@ fn is_csum_misplaced(cx: &mut Context, packet: Packet) -> bool {
 /// What begins at this bit.
 #[inline(always)]
 fn member(words: &Words, bit: u16) -> u64 {
-    let word = words.get(usize::from(bit / 64)).copied();
-    word.unwrap_or_default() >> (bit % 64)
+    words[usize::from(bit / 64) % words.len()] >> (bit % 64)
 }

@@ -67,7 +67,7 @@ pub struct Context {
     /// The beginning of a packet that is being rebuilt.
     pub quote: TryCell<Quote>,
     /// The packet's `struct sk_buff`, as far as it is read.
-    pub skb: [u64; SkbLayout::BYTES / 8],
+    pub skb: [u64; SkbLayout::BYTES.next_power_of_two() / 8],
     /// The outer headers that the VXLAN device has removed.
     pub tunnel_key: bpf_tunnel_key,
     /// The report of a drop.

@@ -15,7 +15,7 @@ use crate::maps::Endpoint;
 use crate::nat::mesh::probe;
 use crate::nat::{handoff, mesh, vip};
 use crate::observe::ends;
-use crate::packet::{Bytes, Packet};
+use crate::packet::{Bytes, Inner, Packet};
 use crate::scratch::{self, Context};
 use crate::{config, flow_cache, ip, maps, multicast, policy};
 
@@ -89,7 +89,9 @@ fn parse_tunnel(cx: &mut Context, packet: Packet) -> Result<u32, DropReason> {
     let vni = encap::vni_of(packet)?;
     packet.read_words(ip::encap_len(), &mut cx.notes.outer.macs)?;
     (cx.notes.is_encapsulated, cx.notes.outer.vni) = (true, vni);
-    ip::parse_inner(packet, &mut cx.parsed)?;
+    if ip::parse_segment(Inner(packet, ip::encap_len()), &mut cx.parsed).is_none() {
+        ip::parse_inner(packet, &mut cx.parsed)?;
+    }
     Ok(vni)
 }
 

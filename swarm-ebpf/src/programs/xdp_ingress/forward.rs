@@ -17,7 +17,9 @@ use crate::scratch::Context;
 
 #[inline(always)]
 pub(super) fn forward(cx: &mut Context, frame: Frame) -> Result<Verdict, NotSent> {
-    ip::parse_bytes(frame, ip::is_v6(frame)?, &mut cx.parsed)?;
+    if ip::parse_segment(frame, &mut cx.parsed).is_none() {
+        ip::parse_bytes(frame, ip::is_v6(frame)?, &mut cx.parsed)?;
+    }
     let port = port::of_packet(cx).ok_or(NotSent::ToKernel)?;
     conntrack::locate(cx, Kind::Port, INGRESS_FORWARD_VNI);
     let relayed = relay::relay(cx, frame, &port).ok_or(NotSent::ToKernel)?;

@@ -68,6 +68,9 @@ impl Frame {
 #[global(parse_frame)]
 pub(super) fn parse(frame: Frame, is_inner: bool, parsed: &mut Parsed) -> Result<(), DropReason> {
     let bytes = Inner(frame, if is_inner { ip::encap_len() } else { 0 });
+    if ip::parse_segment(bytes, parsed).is_some() {
+        return Ok(());
+    }
     let is_v6 = if is_inner {
         ip::is_inner_v6(bytes)
     } else {
