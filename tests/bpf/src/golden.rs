@@ -43,9 +43,7 @@ impl Bench {
 
     /// The same for tests of caches, of which each CPU has its own: pins the thread to one.
     pub fn on_one_cpu(program: Program) -> Self {
-        let mut one = CpuSet::new();
-        one.set(0).expect("the first CPU");
-        sched_setaffinity(Pid::from_raw(0), &one).expect("the thread can be pinned");
+        pin_to_one_cpu();
         Self::new(program)
     }
 
@@ -169,4 +167,11 @@ pub fn while_the_clock_stands(mut step: impl FnMut() -> bool) {
     while !step() {
         assert!(Instant::now() < end, "the clock ticked in every step");
     }
+}
+
+/// Pins the calling thread, and those that it starts, so that their packets meet the same caches.
+pub fn pin_to_one_cpu() {
+    let mut one = CpuSet::new();
+    one.set(0).expect("the first CPU");
+    sched_setaffinity(Pid::from_raw(0), &one).expect("the thread can be pinned");
 }

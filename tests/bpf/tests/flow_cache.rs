@@ -5,17 +5,25 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
+use std::io::Write as _;
+use std::thread;
+use std::time::{Duration, Instant};
+
 use swarm_abi::maps::{
     FLOW_CONTINUED, FLOW_FIN_FORWARD, FLOW_REPLIED, Flow, FlowKey, INGRESS_FORWARD_VNI,
     INGRESS_VNI, LocalAddressKey, LocalAddressValue, PublishedKey, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_abi::{Addr, lb};
-use swarm_tests_bpf::golden::{Bench, while_the_clock_stands};
+use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
+use swarm_tests_bpf::cluster::Cluster;
+use swarm_tests_bpf::golden::{Bench, pin_to_one_cpu, while_the_clock_stands};
 use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, SYN, ip, too_long};
 use swarm_tests_bpf::world::{
     self, CLIENT, FAR_INGRESS, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS, UNDERLAY,
 };
+
+use crate::filtering::bans::bans;
 
 const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
 
@@ -137,4 +145,85 @@ fn a_cached_flow_follows_and_updates_its_conntrack_entry() {
     assert_eq!(sent, at_target(last, TARGET, FIN | ACK).delivered());
     let flow = change(&mut bench, &near, |_| {});
     assert_eq!(flow.state, OPEN | FLOW_FIN_FORWARD);
+}
+
+/// Lets the stamp of the cached routes pass.
+#[expect(clippy::disallowed_methods, reason = "the silence is what is tested")]
+fn stay_quiet() {
+    thread::sleep(Duration::from_millis(150));
+}
+
+#[test]
+fn a_quiet_connection_notices_a_ban_and_the_removal_of_its_flow() {
+    let mut bench = Bench::on_one_cpu(Program::UnderlayIngress);
+    let near = segment(0, ACK);
+    let [former, new] = [81, TARGET].map(|port| at_target(near, port, ACK));
+    establish(&mut bench, &near, &former);
+    assert_eq!(from_the_cache(&mut bench, &near, &near), former.delivered());
+    bench.run(&near.sent());
+    bench.fixture.remove_flows(names::PORT_FLOWS).unwrap();
+    stay_quiet();
+    bench.sends(
+        "removed",
+        &near.sent(),
+        Verdict::PublishedLocal,
+        &new.delivered(),
+    );
+    bench.fixture.ban(&bans("192.0.2.3")).unwrap();
+    stay_quiet();
+    bench.drops("banned", &near.sent(), DropReason::Banned);
+}
+
+/// Each rule selects only the addresses and ports with which the slow path looks the route up.
+#[test]
+fn the_next_segment_of_a_quiet_connection_follows_a_changed_route() {
+    pin_to_one_cpu();
+    let mut cluster = Cluster::new("q").unwrap();
+    world::publish(&mut cluster.node_a, 9, &[3]).unwrap();
+    let Cluster {
+        a,
+        client,
+        one,
+        two,
+        far,
+        node_a,
+        ..
+    } = &cluster;
+    let without_route = || {
+        let mut drops = node_a.drops().unwrap().into_iter();
+        drops.find(|it| it.0 == DropReason::NoRoute).unwrap().1
+    };
+    let outbound = format!("from {} sport 4000 dport {TARGET}", at(world::ONE, 0).ip());
+    let reply = format!("from 192.0.2.1 sport {PUBLISHED} dport 4001");
+    let listeners = [client, two, far].map(|server| listen(server, TARGET).unwrap());
+    for (port, from, to, server, rule, is_reply) in [
+        (4000, one, at(CLIENT, TARGET), 0, &*outbound, false),
+        (4001, client, at(NODE_A, PUBLISHED), 1, &reply, true),
+        (4002, one, at(world::FAR, TARGET), 2, "dport 4789", false),
+        (4003, one, at(world::FAR, TARGET), 2, "dport 4789", true),
+    ] {
+        let set = |verb: &str| {
+            let words = format!("rule {verb} {rule} prohibit");
+            a.ip(&words.split(' ').collect::<Vec<_>>()).unwrap();
+        };
+        let mut connection = Connection::open(from, port, to, &listeners[server]).unwrap();
+        stay_quiet();
+        connection.check(1).unwrap();
+        set("add");
+        stay_quiet();
+        let before = without_route();
+        let (sender, receiver) = if is_reply {
+            (&mut connection.server, &connection.client)
+        } else {
+            (&mut connection.client, &connection.server)
+        };
+        sender.write_all(b"?").unwrap();
+        let end = Instant::now() + DEADLINE;
+        while without_route() == before {
+            assert!(Instant::now() < end, "{port}: nothing is dropped");
+        }
+        receiver.set_nonblocking(true).unwrap();
+        assert!(receiver.peek(&mut [0]).is_err(), "{port}");
+        set("del");
+    }
 }
