@@ -121,6 +121,8 @@ fn tagged(set: u32, hash: Hash, own: Way) -> Way {
 
 #[inline(always)]
 fn open(key: &FlowKey, tagged: Way, slot: u32, found: &mut Found) -> Option<()> {
+    // The compiler would keep every word of the key on the stack since it was hashed.
+    let key = core::hint::black_box(key);
     let (flow, is_forward) = (flow(slot)?, key.direction == FLOW_FORWARD);
     let own = if is_forward { tagged } else { acquire(slot)? };
     let is_same = if is_forward {
