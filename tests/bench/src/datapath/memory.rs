@@ -23,7 +23,8 @@ use crate::table::{Median, Peer, Row, Wanted};
 
 /// What the kernel leaves of 1.5 GB.
 const MEMINFO: &str = "MemTotal:        1480000 kB\n";
-const TARGET_MIB: f64 = 32.0;
+/// 53 MiB for netfilter's number of connections, and the rest for all other maps.
+const TARGET_MIB: f64 = 80.0;
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf) -> Result<Vec<Row>> {
     let lab = Lab::start(&Plan {
@@ -44,7 +45,9 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf) -> Result<Vec<Row>> {
             MsFlags::MS_BIND,
             NONE,
         )?;
-        swarm.lab.host_mut(1).spawn_agent()
+        let host = swarm.lab.host_mut(1);
+        host.set_variable("SWARM_CONNTRACK_MAX", ""); // the default, not the lab's
+        host.spawn_agent()
     })?;
     let host = swarm.manager();
     swarm.run(&format!("swarm init --advertise-addr {}", host.ip()))?;
