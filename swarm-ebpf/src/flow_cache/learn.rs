@@ -86,6 +86,9 @@ fn tracking(cx: &Context, verdict: Verdict) -> Option<Tracking> {
             notes.is_untracked && maps::vip_use(notes.ifindex.get()) & VipClient::TRANSLATES == 0,
             Tracking::None,
         ),
+        // Each datagram may leave a draining backend.
+        Verdict::VipLocal | Verdict::VipRemote => (is_tcp && notes.is_untracked, Tracking::Forward),
+        Verdict::VipReply => (is_tcp && notes.is_untracked, Tracking::Reply),
         Verdict::PublishedLocal => (true, Tracking::Client),
         // Another task than the one that the ingress node names is a matter of the flow's state.
         Verdict::PublishedDeliver => (notes.is_untracked, Tracking::Client),

@@ -10,9 +10,9 @@
 //! | length, TTL | they are checked for each packet |
 //!
 //! A packet that fails any of these takes the slow path, which decides what becomes of it. So do
-//! SYNs, fragments, ICMP, flows that are translated for a VIP, to the other IP family or encrypted
-//! by IPsec, and all packets while tracing is on. Packets that the ingress node forwards
-//! need no cache (`nat::mesh::relay`).
+//! SYNs, fragments, ICMP, datagrams that are translated for a VIP, flows that change their IP family
+//! or need IPsec, and all packets while tracing is on. Packets that the ingress node forwards need no
+//! cache (`nat::mesh::relay`).
 //!
 //! - `entry`: the map; `send`: the fast path; `learn`: makes entries; `renew`: prolongs them.
 

@@ -69,6 +69,8 @@ pub fn to_backend(
     let backend = service_stats::key(service.service, endpoint.mac);
     service_stats::segment(cx, backend, packet.len(), is_new);
     maps::note_vip_client(packet.ifindex());
+    // Each packet of the node itself is checked for its socket.
+    (cx.notes.backend, cx.notes.is_untracked) = (backend, interface.flags & ENDPOINT_HOST == 0);
     send_translated(cx, packet, endpoint)
 }
 

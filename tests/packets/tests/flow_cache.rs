@@ -24,13 +24,15 @@ use swarm_tests_packets::world::{
 /// The beginning of a table stamp.
 const START_NS: u64 = 300 << 32;
 
-/// A client, what it connects to, and the backend of the published port.
+/// A client, what it connects to, and the backend of a VIP or a published port.
 type Path = (Party, [u8; 4], ([u8; 4], u16), u32);
 
 /// A sender, with the addresses and ports of its segments.
 type End = (Party, [u8; 4], [u8; 4], u16, u16);
 
-const PATHS: [Path; 5] = [
+const PATHS: [Path; 7] = [
+    (Party::Task(0), ONE, (world::VIP, TARGET), 1),
+    (Party::Task(0), ONE, (world::VIP, TARGET), 2),
     (Party::Task(0), ONE, (TWO, TARGET), 3),
     (Party::Task(0), ONE, (FAR, TARGET), 3),
     (Party::Task(0), ONE, (CLIENT, TARGET), 3),
@@ -54,19 +56,23 @@ impl Connection {
             ends: vec![(client, src, dst, 40_000, port)],
         };
         this.enforce(Policies::default());
-        this.cluster.set_backends(9, &[backend]);
+        let service = if dst == world::VIP { 7 } else { 9 };
+        this.cluster.set_backends(service, &[backend]);
         this.set_time_ms(0);
-        for task in &TASKS[1..=2] {
+        let interfaces = TASKS
+            .iter()
+            .flat_map(|task| task.attachments.iter().map(|it| (task.node, it.2)));
+        for (node, netns) in interfaces {
             for local in
                 ["0.0.0.0", "::"].map(|any| std::net::SocketAddr::new(any.parse().unwrap(), TARGET))
             {
                 let socket = Socket {
                     proto: 6,
-                    netns: Some(task.attachments[0].2),
+                    netns: Some(netns),
                     local,
                     peer: None,
                 };
-                this.cluster.nodes[task.node].enter(|| kernel::open(socket));
+                this.cluster.nodes[node].enter(|| kernel::open(socket));
             }
         }
         let (server, frame) = this.send(0, SYN).unwrap();
@@ -150,7 +156,7 @@ fn a_connection_is_cached_from_its_handshake_on_and_while_it_is_quiet() {
                 "{ms} ms, {:?}",
                 slow.ends
             );
-            for name in [names::PORT_FLOWS, names::NAT_FLOWS] {
+            for name in [names::VIP_FLOWS, names::PORT_FLOWS, names::NAT_FLOWS] {
                 let [one, other] = [&mut cached, &mut slow].map(|it| {
                     let flows = it
                         .cluster
