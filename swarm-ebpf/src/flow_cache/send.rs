@@ -12,6 +12,7 @@ use crate::forward::flow_notes::Egress;
 use crate::forward::{encap, path_mtu};
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
+use crate::nat::mesh::probe;
 use crate::observe::{ends, service_stats};
 use crate::packet::{Bytes, CsumChange, Inner, Packet};
 use crate::scratch::Context;
@@ -124,7 +125,9 @@ fn update_flow(cx: &mut Context, entry: &mut Entry) -> Option<()> {
             track::acknowledge(cx, flow, is_reply);
         });
     }
-    if entry.may_have_moved {
+    if entry.may_have_moved
+        && (cx.tuple.proto != ipproto::TCP || probe::may_be_another_connection(cx, flow))
+    {
         return None; // the slow path may have to probe for it
     }
     let found = &mut cx.ct.found;
