@@ -9,11 +9,12 @@ use swarm_abi::verdict::Verdict;
 
 use crate::forward::encap::Headers;
 use crate::forward::flow_notes::{Egress, Outer};
+use crate::ip::{self, Family, by_family};
+use crate::maps;
 use crate::observe::ends::Tally;
 use crate::route::Route;
 use crate::scratch::Context;
 use crate::scratch::{Guard, TryCell};
-use crate::{ip, maps};
 
 /// Entries on each CPU (a power of two).
 const CAPACITY: usize = 1024;
@@ -40,7 +41,8 @@ pub struct Entry {
     pub ifindex: u32,
     /// Their 5-tuple, inside the encapsulation if there is one.
     pub tuple: FiveTuple,
-    /// Whether there is one, with the headers in `outer`.
+    pub is_v6: bool,
+    /// Whether they are encapsulated, with the headers in `outer`.
     pub is_encapsulated: bool,
     /// [`Egress::Other`] in an entry that only has its key.
     pub egress: Egress,
@@ -90,8 +92,10 @@ impl Entry {
     pub fn is_of(&self, cx: &Context, ifindex: u32) -> bool {
         let own = &self.tuple;
         (own.sport_be, own.dport_be) == (cx.tuple.sport_be, cx.tuple.dport_be)
-            && own.src == cx.tuple.src
-            && own.dst == cx.tuple.dst
+            && self.is_v6 == cx.is_v6
+            && by_family!(cx.is_v6, F => {
+                F::is_same(&own.src, &cx.tuple.src) && F::is_same(&own.dst, &cx.tuple.dst)
+            })
             && (own.proto, self.ifindex) == (cx.tuple.proto, ifindex)
             && self.is_encapsulated == cx.notes.is_encapsulated
             && (!self.is_encapsulated

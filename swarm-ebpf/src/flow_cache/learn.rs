@@ -29,7 +29,9 @@ pub fn finish(cx: &mut Context, packet: Packet, program: Program, outcome: Outco
         && cx.notes.egress.get() != Egress::Other
 // A reset passes every policy, and other segments must not follow it.
 && cx.tcp_flags & tcp::RST == 0
-        && outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
+        // The key does not say that a packet has come through IPsec. A veth clears that.
+&& (program == Program::TaskIngress || !packet.is_decrypted())
+&& outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
     cx.notes.may_be_learned = is_learned;
     matrix::count(cx, packet, program, outcome);
     if is_learned && let Some(mut entry) = entry::at(cx.notes.index) {
@@ -40,10 +42,8 @@ pub fn finish(cx: &mut Context, packet: Packet, program: Program, outcome: Outco
 #[global(learn_flow)]
 fn insert(cx: &Context, packet: Packet, verdict: Verdict) -> Option<()> {
     let tracking = tracking(cx, verdict)?;
-    // A probe's result arrives from one node and leaves for another. The key does not say that a
-    // packet has come through IPsec.
-    if (cx.notes.is_encapsulated && cx.notes.egress.get() == Egress::Node) || packet.is_decrypted()
-    {
+    // A probe's result arrives from one node and leaves for another.
+    if cx.notes.is_encapsulated && cx.notes.egress.get() == Egress::Node {
         return None;
     }
     // The ingress node forwards the replies of a remote backend as they are.
@@ -57,7 +57,10 @@ fn insert(cx: &Context, packet: Packet, verdict: Verdict) -> Option<()> {
     let entry = &mut *entry::at(cx.notes.index)?;
     entry.egress = Egress::Other; // until the entry is complete
     scratch::copy(&mut entry.tuple, &cx.ends.tuple);
-    scratch::copy(&mut entry.outer, &cx.notes.outer);
+    entry.is_v6 = cx.is_v6;
+    if cx.notes.is_encapsulated {
+        scratch::copy(&mut entry.outer, &cx.notes.outer);
+    }
     (entry.stamp, entry.ifindex, entry.is_encapsulated) =
         (cx.stamp(), packet.ifindex(), cx.notes.is_encapsulated);
     (entry.is_closing, entry.was_used, entry.may_have_moved) = (false, false, false);

@@ -4,6 +4,7 @@
 use aya_ebpf::bindings::tcx_action_base::TCX_NEXT;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
+use swarm_abi::Addr;
 use swarm_abi::hdr::EthHdr;
 
 use crate::ip::{Family, V4, V6, by_family};
@@ -18,15 +19,27 @@ pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
 
     // SAFETY: the only call of this packet program.
-    let cx = unsafe { maps::begin_packet() };
+    let begin = || unsafe { maps::begin_packet() };
     // What is for others stays as the programs of others expect it.
-    if cx.is_some_and(|cx| is_for_next_program(cx, packet)) {
+    if is_for_data_path(packet) || begin().is_some_and(|cx| is_for_next_program(cx, packet)) {
         // Without memory the next program leaves the packet to the kernel, which sends it again if
         // it is one of TCP's.
         let _no_memory = add_ethernet(packet);
         Reason::Framed.note();
     }
     TCX_NEXT
+}
+
+/// Whether the packet is for the address by which other nodes know this one, as all of an encrypted
+/// network are. That needs no lookup.
+#[inline(always)]
+fn is_for_data_path(packet: Packet) -> bool {
+    let mut dst = Addr::NONE;
+    by_family!(config::is_underlay_v6(), U => {
+        packet.protocol_be() == U::ETHER_TYPE_BE
+            && U::load_addr(Bare(packet), U::DST_OFFSET, &mut dst).is_ok()
+            && dst == config::announced_addr()
+    })
 }
 
 /// Whether the packet is for this node, or may have to be dropped.
