@@ -3,7 +3,7 @@
 
 use swarm_abi::conntrack::port_reuse::{ATTEMPTS, Rank};
 use swarm_abi::conntrack::table::{Way, tick};
-use swarm_abi::conntrack::tcp_state;
+use swarm_abi::conntrack::{tcp_state, timeout};
 use swarm_abi::hdr::ipproto;
 
 use super::snat_ports::{self, SEQUENTIAL_ATTEMPTS};
@@ -17,6 +17,9 @@ use crate::shared::load;
 const FIRST_FOR_PUBLISHED: u32 = 24;
 /// Only the last attempts ask whose an established flow is, because that is a hash lookup.
 const FIRST_FOR_HOARDED: u32 = ATTEMPTS - 32;
+/// Seconds for which a closed outbound connection keeps its port while others are free, because the
+/// server may repeat its FIN (`nf_conntrack_tcp_timeout_close`).
+const CLOSED_S: u32 = 10;
 
 /// Makes one attempt. Returns `true` if the flow in `this` now has a port whose reply key is free.
 /// `has_port`: the first attempt is for the port that the flow has.
@@ -83,13 +86,15 @@ pub fn rank(cx: &mut Context, kind: Kind, attempt: u32) -> u32 {
         };
     }
     let rank = Rank::of(&rival.snapshot(), way, cx.now_s(), tick(cx.now_ns()));
+    if rank < Rank::ANSWERED || !tcp_state::is_closed(load!(rival.state)) {
+        return rank.0;
+    }
+    let is_fresh = timeout::idle_s(load!(rival.seen_s), cx.now_s()) < CLOSED_S;
+    if kind == Kind::Nat && (is_fresh || rank < Rank::IDLE) {
+        return Rank::ANSWERED.0 | way.age(tick(cx.now_ns())) as u32;
+    }
     // A port whose turn it is has rested longest, and a client that uses its port again is done with it.
-    let least = if kind == Kind::Nat {
-        Rank::IDLE
-    } else {
-        Rank::ANSWERED
-    };
-    if attempt < SEQUENTIAL_ATTEMPTS && rank >= least && tcp_state::is_closed(load!(rival.state)) {
+    if attempt < SEQUENTIAL_ATTEMPTS {
         return Rank::FREE.0;
     }
     rank.0

@@ -3,7 +3,7 @@
 use swarm_abi::config::{Config, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT};
 use swarm_abi::verdict::DropReason;
 use swarm_tests_packets::cluster::Cluster;
-use swarm_tests_packets::packet::{ACK, RST};
+use swarm_tests_packets::packet::{ACK, FIN, RST};
 
 use crate::{FORWARDED, INBOUND, NEXT, OTHER_OUTBOUND, OUTBOUND, drops, set_time, small_cluster};
 
@@ -68,6 +68,17 @@ fn the_ports_of_closed_and_aborted_connections_are_found_among_nineteen_times_as
     }
     assert!(begun.iter().all(|it| it.completes(cluster)));
     assert!(pool.iter().all(|it| it.gets(cluster, ACK)));
+}
+
+#[test]
+fn a_repeated_fin_reaches_its_task_while_other_ports_are_free() {
+    let cluster = &mut with_default_ports();
+    let pool = OUTBOUND.pool(cluster, 1..28_000);
+    let closed = || pool.iter().step_by(100);
+    closed().for_each(|it| it.close(cluster));
+    set_time(cluster, 9);
+    OTHER_OUTBOUND.pool(cluster, 1..1_000);
+    assert!(closed().all(|it| it.gets(cluster, FIN | ACK)));
 }
 
 /// The SNAT range and the high ports are 27,304, fewer than a task's own ephemeral ports.
