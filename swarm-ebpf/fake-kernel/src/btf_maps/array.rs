@@ -12,11 +12,11 @@ const E2BIG: i32 = -7;
 
 /// Contents of an array. Never longer or shorter, so that elements stay where they are.
 #[derive(Debug)]
-struct Elements<T, const LENGTH: usize>(Box<[MaybeUninit<T>]>);
+struct Elements<T, const LENGTH: usize>(Vec<MaybeUninit<T>>);
 
 impl<T, const LENGTH: usize> Default for Elements<T, LENGTH> {
     fn default() -> Self {
-        Self(Box::new_zeroed_slice(LENGTH))
+        Self(Box::new_zeroed_slice(LENGTH).into_vec())
     }
 }
 
@@ -59,8 +59,9 @@ macro_rules! array {
 
             pub fn get_ptr_mut(&self, index: u32) -> Option<*mut T> {
                 self.place.with(|elements: &mut Elements<T, MAX_ENTRIES>| {
-                    let element = elements.0.get_mut(index as usize)?;
-                    Some(element.as_mut_ptr())
+                    // No reference is made, because a program may still hold one to the element.
+let element = elements.0.as_mut_ptr().wrapping_add(index as usize);
+((index as usize) < MAX_ENTRIES).then_some(element.cast())
                 })
             }
 

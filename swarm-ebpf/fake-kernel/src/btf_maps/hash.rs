@@ -4,7 +4,6 @@ use std::any::Any;
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
-use std::ptr;
 
 use super::{AnyMap, Place};
 use crate::kernel;
@@ -51,7 +50,7 @@ impl<K: Ord + Copy, V: 'static> Table<K, V> {
         self.uses += 1;
         let entry = self.entries.get_mut(key)?;
         entry.used = self.uses;
-        Some(ptr::from_mut(&mut *entry.value))
+        Some(&raw mut *entry.value)
     }
 
     fn insert(&mut self, key: K, value: V, flags: u64, room: Room) -> Result<(), i32> {
