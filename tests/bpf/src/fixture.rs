@@ -11,6 +11,7 @@ use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, Test
 use aya::{Ebpf, EbpfLoader, Pod};
 use swarm_abi::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_abi::config::{CONFIG_GLOBAL, Config};
+use swarm_abi::conntrack::table;
 use swarm_abi::maps::{
     Counter, DropCount, Meta, NodePort, NodeValue, PublishedKey, PublishedValue, VipClient, names,
     vip_client,
@@ -85,6 +86,11 @@ impl Fixture {
     pub fn load(config: &Config) -> Result<Self> {
         let mut ebpf = EbpfLoader::new()
             .override_global(CONFIG_GLOBAL, config, true)
+            .map_max_entries(
+                names::FLOW_RECORDS,
+                config.flows.sets * u32::try_from(table::WAYS)?,
+            )
+            .map_max_entries(names::FLOW_SETS, table::elements(config.flows.sets))
             .load(OBJECT)?;
         link_tables(&ebpf)?;
         let layout = ebpf.map_mut(names::FLOW_LAYOUT).context("no layout")?;

@@ -8,6 +8,7 @@ use aya::programs::Xdp;
 use aya_obj::programs::xdp::XdpAttachType;
 use swarm_abi::{
     config::Config,
+    conntrack::table::FlowLayout,
     maps::{INGRESS_RETURN_VNI, PublishedKey, PublishedValue, names},
     verdict::Program,
 };
@@ -30,6 +31,8 @@ use crate::datapath::{objects::Object, peers::execute};
 const OTHER_PORTS: Range<u16> = 20_001..21_000;
 /// The backend of [`world::BACKENDS`] on node b.
 const REMOTE: [u32; 1] = [4];
+/// The flow table's capacity, with room for all flows that a benchmark establishes.
+const CAPACITY: u32 = 131_072;
 /// That of a [`Router`]'s VXLAN device.
 const VNI: u32 = 42;
 
@@ -52,6 +55,7 @@ impl Mesh {
         // Beyond their rate limit, flows are forwarded without being tracked, which is cheaper.
         let common = Config {
             remote_flows_per_second: u32::MAX,
+            flows: FlowLayout::seeded(FlowLayout::sets_for(CAPACITY), 0),
             ..Config::UNSET
         };
         let mut cluster = Cluster::configured(label, 1500, &common)?;
