@@ -93,7 +93,12 @@ pub fn find(key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
         prefetch(first * WAYS as u32 + hash.home());
     }
     let (set, tagged) = match tagged(first, hash, Way::FREE) {
-        Way::FREE => (second, tagged(second, hash, Way::FREE)),
+        Way::FREE => {
+            if key.direction == FLOW_FORWARD {
+                prefetch(second * WAYS as u32 + hash.home());
+            }
+            (second, tagged(second, hash, Way::FREE))
+        }
         tagged => (first, tagged),
     };
     found.way = Way::FREE;
@@ -142,16 +147,18 @@ pub fn reopen(found: &mut Found) -> Option<()> {
     (load!(flow.serial) == found.serial).then_some(())
 }
 
-/// Of equal victims [`Offer::of`] selects the last, so the positions are rotated to make that `home`.
-/// Linux 6.1 would lose their bounds in an XOR.
+/// The [`Offer`] of a set. Of its free ways it names `home`, whose record a lookup loads early.
 #[global(offer_of_set)]
 fn offer(cx: &Context, set: u32, home: u32) -> u32 {
     const POSITION: u32 = WAYS as u32 - 1;
-    let (tick, first) = (table::tick(cx.now_ns()), home.wrapping_add(1));
     FLOW_SETS.shared(set).map_or(0, |set| {
-        let way = |position| read(way_in(set, first as usize + position));
-        let Offer(offer) = Offer::of(way, tick);
-        (offer & !POSITION) | (offer.wrapping_add(first) & POSITION)
+        let way = |position| read(way_in(set, position));
+        let Offer(offer) = Offer::of(way, table::tick(cx.now_ns()));
+        if way(home as usize) == Way::FREE {
+            (offer & !POSITION) | (home & POSITION)
+        } else {
+            offer
+        }
     })
 }
 

@@ -358,21 +358,23 @@ impl Offer {
     #[inline(always)]
     pub fn of(way: impl Fn(usize) -> Way, tick: u64) -> Self {
         let (mut load, mut best) = (0, 0);
-        for position in 0..WAYS {
-            let way = way(position);
-            if !way.is_evictable() {
-                load += 4;
-                continue;
-            }
-            let age = if way.0 == 0 {
-                Way::TICKS
-            } else {
-                way.age(tick)
-            };
-            load += age.wrapping_sub(Way::WAITING_TICKS) >> 62; // 3 or 0, without a branch
-            best = best.max(age >> Self::AGE_SHIFT << 3 | position as u64);
+        // The compiler does not unroll a loop here, which would take twice as many instructions.
+        macro_rules! weigh {
+            ($($position:literal)*) => {$(
+                match way($position) {
+                    Way::FREE => best = Way::TICKS << 3 | $position,
+                    way if way.is_evictable() => {
+                        let age = way.age(tick);
+                        load += age.wrapping_sub(Way::WAITING_TICKS) >> 62; // 3 or 0
+                        best = u64::max(best, age << 3 | $position);
+                    }
+                    _ => load += 4,
+                }
+            )*};
         }
-        Self(((Self::MAX_LOAD - load) << 24 | best) as u32)
+        weigh!(0 1 2 3 4 5 6 7);
+        let victim = (best >> Self::AGE_SHIFT & !7) | (best & 7);
+        Self(((Self::MAX_LOAD - load) << 24 | victim) as u32)
     }
 
     /// Whether the key's second set need not be read.
