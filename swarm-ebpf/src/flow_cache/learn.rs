@@ -27,11 +27,11 @@ pub fn finish(cx: &mut Context, packet: Packet, program: Program, outcome: Outco
     // The key comes from the notes of the ends, which counting changes.
     let is_learned = cx.notes.may_be_learned
         && cx.notes.egress.get() != Egress::Other
-// A reset passes every policy, and other segments must not follow it.
-&& cx.tcp_flags & tcp::RST == 0
+        // A reset passes every policy, and other segments must not follow it.
+        && cx.tcp_flags & tcp::RST == 0
         // The key does not say that a packet has come through IPsec. A veth clears that.
-&& (program == Program::TaskIngress || !packet.is_decrypted())
-&& outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
+        && (program == Program::TaskIngress || !packet.is_decrypted())
+        && outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
     cx.notes.may_be_learned = is_learned;
     matrix::count(cx, packet, program, outcome);
     if is_learned && let Some(mut entry) = entry::at(cx.notes.index) {
@@ -55,6 +55,14 @@ fn insert(cx: &Context, packet: Packet, verdict: Verdict) -> Option<()> {
         return None;
     }
     let entry = &mut *entry::at(cx.notes.index)?;
+    // A SYN replaces only the entry of the last connection with its ports.
+    let (old, new) = (&entry.tuple, &cx.ends.tuple);
+    if cx.tcp_flags & tcp::SYN != 0
+        && !entry.is_free(cx)
+        && (old.sport_be, old.dport_be) != (new.sport_be, new.dport_be)
+    {
+        return None;
+    }
     entry.egress = Egress::Other; // until the entry is complete
     scratch::copy(&mut entry.tuple, &cx.ends.tuple);
     entry.is_v6 = cx.is_v6;

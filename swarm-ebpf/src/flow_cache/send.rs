@@ -28,14 +28,14 @@ pub fn forward(cx: &mut Context, packet: Packet, is_from_task: bool) -> Option<O
     }
     let ifindex = packet.ifindex();
     cx.notes.index = entry::index(cx, ifindex);
-    let entry = &mut *entry::at(cx.notes.index)?;
-    let (is_current, is_theirs) = (entry.stamp == cx.stamp(), entry.is_of(cx, ifindex));
-
     if cx.tcp_flags & tcp::SYN != 0 {
-        // It may get another backend than the last connection had, and may ask for one.
-        cx.notes.may_be_learned = is_theirs || entry.is_free(cx);
+        // It may get another backend than the last connection had, and may ask for one. Its entry is
+        // read later, so that a forwarded SYN does not wait for that memory.
+        cx.notes.may_be_learned = true;
         return None;
     }
+    let entry = &mut *entry::at(cx.notes.index)?;
+    let (is_current, is_theirs) = (entry.stamp == cx.stamp(), entry.is_of(cx, ifindex));
     if is_theirs
         && (is_current || (cx.tuple.proto == ipproto::TCP && entry.table_stamp == cx.table_stamp()))
     {
