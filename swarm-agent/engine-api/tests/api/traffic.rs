@@ -6,7 +6,7 @@ use tokio::{io::AsyncBufReadExt as _, net::UnixStream};
 
 use crate::access::{begin, read_status};
 use crate::support::{
-    Engine, WORKER_TEXT, audit_log, refused, with_web,
+    Engine, WORKER_TEXT, audit_log, refused, web, with_web,
     world::{MANAGER, WORKER, World},
 };
 
@@ -131,4 +131,17 @@ async fn a_capture_is_audited_and_names_the_node_that_is_too_old() {
     ] {
         assert!(body.contains(part), "{part}: {body}");
     }
+}
+
+#[tokio::test]
+async fn a_capture_on_the_hosts_network_is_refused() {
+    let engine = Engine::start(World::manager()).await;
+    let mut spec = web(1);
+    spec["TaskTemplate"]["Networks"] = json!([{"Target": "host"}]);
+    spec["EndpointSpec"] = Value::Null;
+    assert_eq!(engine.post("/services/create", spec).await.status, 201);
+    let response = engine.get("/traffic/capture?service=web").await;
+    assert_eq!(response.status, 400);
+    let text = "service web uses the network host: run tcpdump on its nodes";
+    assert_eq!(response.json()["message"], text);
 }

@@ -12,7 +12,7 @@ use swarm_model::{
     agent_call::{CallFailure, CaptureBatch},
     id::NodeId,
     time::Timestamp,
-    types::{Node, NodeState},
+    types::{NetworkSpec, Node, NodeState},
 };
 
 pub(super) enum Event {
@@ -48,6 +48,17 @@ impl Merge {
             snap_len,
             blocks: pcapng::section(),
             ..Self::default()
+        }
+    }
+
+    /// Warns if a network of the service has packets that no program sees.
+    pub(super) fn check_network(&mut self, network: &NetworkSpec) {
+        if network.driver.bypasses_data_path() {
+            let (driver, name) = (network.driver.name(), &network.annotations.name);
+            self.lines.push(format!(
+                "WARNING: no packets from the {driver} network {name}: \
+                 run tcpdump in the container's namespace"
+            ));
         }
     }
 
@@ -160,7 +171,7 @@ impl Merge {
 
 #[cfg(test)]
 mod tests {
-    use swarm_model::types::NodeDescription;
+    use swarm_model::types::{NetworkDriver, NodeDescription};
 
     use super::*;
 
@@ -239,5 +250,18 @@ mod tests {
         merge.handle(Event::Failed(id('a'), CallFailure::Timeout), Timestamp(0));
         let reasons = merge.has_begun().unwrap_err();
         assert!(reasons.contains("node a: ") && reasons.contains("node b: "));
+    }
+
+    #[test]
+    fn a_network_that_bypasses_the_programs_gets_a_warning() {
+        let mut merge = Merge::new(256);
+        for driver in NetworkDriver::BUILT_IN {
+            merge.check_network(&NetworkSpec {
+                driver,
+                ..NetworkSpec::default()
+            });
+        }
+        assert_eq!(merge.lines.len(), 2, "{:?}", merge.lines);
+        assert!(merge.lines[1].contains("no packets from the macvlan network"));
     }
 }

@@ -19,6 +19,7 @@ use swarm_api::{
 use swarm_model::{
     agent_call::{AgentRequest, CallFailure, CaptureRequest, ReplyItem},
     id::NodeId,
+    types::NodeNetwork,
 };
 
 use self::merge::{Event, Merge};
@@ -36,8 +37,13 @@ pub(crate) async fn start(State(api): State<Api>, query: Query) -> HandlerResult
     let name = parameter::<String>(&query, traffic::SERVICE)?;
     let name = name.ok_or_else(|| HttpError::invalid("a capture needs the parameter service"))?;
     let length = parameter(&query, capture::LENGTH)?.unwrap_or(capture::DEFAULT_LENGTH);
+    let spec = lookup::service(&api, &name).await?.spec;
+    if spec.task.node_network == Some(NodeNetwork::Host) {
+        let text = format!("service {name} uses the network host: run tcpdump on its nodes");
+        return Err(HttpError::invalid(text).into());
+    }
     let request = CaptureRequest {
-        service: lookup::service(&api, &name).await?.spec.annotations.name,
+        service: spec.annotations.name,
         port: parameter(&query, capture::PORT)?.unwrap_or_default(),
         snap_len: capture::snap_len(length),
     };
@@ -48,6 +54,11 @@ pub(crate) async fn start(State(api): State<Api>, query: Query) -> HandlerResult
         request: AgentRequest::Capture(request),
         api,
     };
+    for attached in &spec.task.networks {
+        let id = attached.network.to_string();
+        let network = calls.api.control.network(&id).await?;
+        calls.merge.check_network(&network.spec);
+    }
     calls.handle(Event::Nodes(nodes));
     while !calls
         .merge
