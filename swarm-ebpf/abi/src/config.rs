@@ -22,6 +22,21 @@ pub const FIRST_HIGH_PORT: u16 = 61_000;
 /// Only privileged processes can bind ports below this one.
 pub const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 
+/// An unprivileged port for a random number, for TCP that finds none in the SNAT range. Of the host's
+/// ephemeral ports it yields only every other one: `connect` takes those with the parity of the first
+/// until all of them lead to one server (`__inet_hash_connect`).
+#[inline(always)]
+#[expect(clippy::cast_possible_truncation, reason = "below 2^16")]
+pub const fn spill_port(number: u32, first_ephemeral: u32, has_high_ports: bool) -> u16 {
+    const FIRST: u32 = FIRST_UNPRIVILEGED_PORT as u32;
+    let port = FIRST + number % (0x1_0000 - FIRST);
+    if port < first_ephemeral || (has_high_ports && port >= FIRST_HIGH_PORT as u32) {
+        port as u16
+    } else {
+        ((port & !1) | (!first_ephemeral & 1)) as u16
+    }
+}
+
 /// The address at which every task reaches its own host, as that of Docker's default bridge. It is
 /// also the gateway of the node-local network.
 pub const HOST_GATEWAY: [u8; 4] = [172, 17, 0, 1];

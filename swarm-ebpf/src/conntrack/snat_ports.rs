@@ -4,9 +4,9 @@ use aya_ebpf::helpers::bpf_get_prandom_u32;
 use swarm_abi::Addr;
 use swarm_abi::config::{
     DEFAULT_MASQUERADE_PORT_MAX, DEFAULT_MASQUERADE_PORT_MIN, FIRST_HIGH_PORT,
-    FIRST_UNPRIVILEGED_PORT,
+    FIRST_UNPRIVILEGED_PORT, spill_port,
 };
-use swarm_abi::conntrack::port_reuse::{Rank, spill_port};
+use swarm_abi::conntrack::port_reuse::Rank;
 use swarm_abi::hdr::ipproto;
 
 use super::ct_scratch::Scratch;

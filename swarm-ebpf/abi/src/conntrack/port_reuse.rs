@@ -1,9 +1,7 @@
-//! The search for a source port: how long it goes on before it takes the port of another flow, and
-//! which ports it tries when the SNAT range is used up.
+//! The search for a source port: how long it goes on before it takes the port of another flow.
 
 use super::table::Way;
 use super::{tcp_state, timeout};
-use crate::config::{FIRST_HIGH_PORT, FIRST_UNPRIVILEGED_PORT};
 use crate::hdr::ipproto;
 use crate::maps::{FLOW_REPLIED, Flow};
 
@@ -68,20 +66,5 @@ impl Rank {
     #[inline(always)]
     pub const fn suffices(self, attempts: u32) -> bool {
         self.0 != Self::TAKEN.0 && (self.0 >> 24) + attempts >= ATTEMPTS - 1
-    }
-}
-
-/// An unprivileged port for a random number, for TCP that finds none in the SNAT range. Of the host's
-/// ephemeral ports it yields only every other one: `connect` takes those with the parity of the first
-/// until all of them lead to one server (`__inet_hash_connect`).
-#[inline(always)]
-#[expect(clippy::cast_possible_truncation, reason = "below 2^16")]
-pub const fn spill_port(number: u32, first_ephemeral: u32, has_high_ports: bool) -> u16 {
-    const FIRST: u32 = FIRST_UNPRIVILEGED_PORT as u32;
-    let port = FIRST + number % (0x1_0000 - FIRST);
-    if port < first_ephemeral || (has_high_ports && port >= FIRST_HIGH_PORT as u32) {
-        port as u16
-    } else {
-        ((port & !1) | (!first_ephemeral & 1)) as u16
     }
 }

@@ -79,7 +79,7 @@ pub const fn count_position(sets: u32, kind: Kind) -> u32 {
 }
 
 /// The position of a word that is nonzero once a flow has had a spill port
-/// ([`super::port_reuse::spill_port`]). Until then, packets to such ports need no lookup.
+/// ([`crate::config::spill_port`]). Until then, packets to such ports need no lookup.
 #[inline(always)]
 pub const fn spill_position(sets: u32) -> u32 {
     Offer(0).slot(elements(sets) - 1)

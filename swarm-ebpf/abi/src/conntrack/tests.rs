@@ -1,8 +1,9 @@
-use super::port_reuse::{ATTEMPTS, Rank, spill_port};
+use super::port_reuse::{ATTEMPTS, Rank};
 use super::table::{Hash, Way, tick};
 use super::tcp_state::{after_forward, after_reply, confirms, initial, is_closed, is_reopened};
 use super::tcp_window::{self, is_syn_unaccepted, is_valid_first_reply};
 use super::timeout::{Expiry, is_stale};
+use crate::config::spill_port;
 use crate::hdr::{ipproto, tcp};
 use crate::maps::{
     FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RESUMED,
