@@ -47,7 +47,8 @@ pub fn create(cx: &mut Context, packet: Packet, kind: Kind) -> Result<(), DropRe
 fn place(cx: &mut Context, kind: Kind) -> Result<bool, DropReason> {
     let mut inserted = None;
     for _ in 0..INSERTIONS {
-        inserted = insert(cx, kind);
+        // The table is full only if no try has got a slot.
+        inserted = insert(cx, kind).or(inserted);
         if inserted == Some(true) || join_twin(cx, kind) {
             return Ok(true);
         }

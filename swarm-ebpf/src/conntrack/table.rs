@@ -176,17 +176,17 @@ pub fn claim(cx: &mut Context, kind: Kind) -> bool {
     } else {
         Offer(offer(cx, second, hash.home()))
     };
-    let slot = if one >= other {
-        one.slot(first)
+    let (best, slot) = if one >= other {
+        (one, one.slot(first))
     } else {
-        other.slot(second)
+        (other, other.slot(second))
     };
     cx.ct.found.way = Way::FREE;
     let (Some(way), Some(flow)) = (way(slot), flow(slot)) else {
         return false;
     };
     let victim = read(way);
-    if !victim.is_evictable() || !swap(way, victim, Way::CLAIM) {
+    if !best.holds_for(victim, table::tick(cx.now_ns())) || !swap(way, victim, Way::CLAIM) {
         return false;
     }
     if victim.is_live() {

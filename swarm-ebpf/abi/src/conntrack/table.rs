@@ -383,6 +383,14 @@ impl Offer {
         (self.0 >> 24) as u64 >= Self::MAX_LOAD - 9
     }
 
+    /// Whether the victim's way may still be taken. Another CPU may have given it to a new flow, or
+    /// renewed it, since the offer was made.
+    #[inline(always)]
+    pub const fn holds_for(self, victim: Way, tick: u64) -> bool {
+        let offered_age = self.0 as u64 & Way::TICKS & !7;
+        victim.0 == Way::FREE.0 || (victim.is_evictable() && victim.age(tick) >= offered_age)
+    }
+
     /// The slot of its victim. `set`: the index of its set.
     #[inline(always)]
     pub const fn slot(self, set: u32) -> u32 {
@@ -470,6 +478,18 @@ mod tests {
                     *way = way.established();
                 }
                 live[ended] = Some(slot as usize);
+            }
+        }
+    }
+
+    #[test]
+    fn an_offer_does_not_hold_for_a_flow_that_has_taken_its_way_since() {
+        let used_at = |tick| Way::forward(hash(1), 0, tick);
+        for victim in [Way::FREE, used_at(3), used_at(900)] {
+            let offer = Offer::of(|_| victim, 1_000);
+            assert!(offer.holds_for(victim, 1_000));
+            for taken in [used_at(1_000), used_at(3).established(), Way::CLAIM] {
+                assert!(!offer.holds_for(taken, 1_000));
             }
         }
     }
