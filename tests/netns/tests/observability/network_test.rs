@@ -50,7 +50,8 @@ fn traces(host: &Host) -> anyhow::Result<Vec<String>> {
         text = format!("{text}\n{}", file?.file_name().display());
     }
     let is_of_test = |word: &str| {
-        let is_veth = word.starts_with("sw") && word.contains("@if");
+        let is_veth =
+            word.starts_with("sw") && word.contains("@if") && !word.starts_with("swdecap");
         let starts = ["0.24", "swcrypt", "encryption-key"];
         is_veth || starts.iter().any(|start| word.starts_with(start))
     };
