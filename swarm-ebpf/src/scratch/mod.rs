@@ -92,7 +92,7 @@ pub struct Query {
 /// The number of buckets for rate limits.
 pub const BUCKETS: usize = 1_408;
 
-/// What a rate limit has counted in one second.
+/// The count of a rate limit in one second.
 pub struct Bucket {
     pub second: Cell<u32>,
     pub used: Cell<u32>,

@@ -38,7 +38,7 @@ pub struct Notes {
     /// Whether it has arrived with the headers in `outer`.
     pub is_encapsulated: bool,
     pub egress: Cell<Egress>,
-    /// It goes to a task, a VIP or the backend that another node has named, and no check
+    /// The packet goes to a task, a VIP or the backend that another node has named, and no check
     /// depends on more than its addresses and ports.
     pub is_untracked: bool,
     /// The backend that it was counted for; service 0 if none.

@@ -13,7 +13,7 @@ use crate::bpf::bpffs;
 use crate::error::{DataPathError, StoreError, failed};
 use crate::maps::kernel::KernelMaps;
 
-/// What the programs of this host do with packets, while this exists. Its file descriptor is
+/// A trace of the programs of this host, which runs until it is dropped. Its file descriptor is
 /// readable when there is something new.
 pub struct Watch {
     pub(super) traced: Map,

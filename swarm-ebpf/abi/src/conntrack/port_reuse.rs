@@ -19,14 +19,14 @@ pub struct Rank(pub u32);
 impl Rank {
     /// The port cannot be taken.
     pub const TAKEN: Self = Self(0);
-    /// Its flow waits for a reply, or for the end of its handshake. Without this last resort, a task
+    /// The port's flow waits for a reply, or for the end of its handshake. Without this last resort, a task
     /// that floods a server would keep all others of its node from it.
     pub const WAITING: Self = Self::after(248);
-    /// It has an established UDP flow of another task, which has most ports.
+    /// The port has an established UDP flow of another task, which has most ports.
     pub const HOARDED: Self = Self::after(247);
-    /// Its flow has had a reply or has only just closed, and a further packet may come.
+    /// The port's flow has had a reply or has only just closed, and a further packet may come.
     pub const ANSWERED: Self = Self::after(64);
-    /// Its connection has ended, or its flow has waited in vain. The server may still remember it.
+    /// The port's connection has ended, or its flow has waited in vain. The server may still remember it.
     pub const IDLE: Self = Self::after(16);
     /// No packet is expected at the port.
     pub const FREE: Self = Self::after(0);

@@ -12,7 +12,7 @@ use super::{
     site::{LOCAL, LOCAL_TASKS, REMOTE, Route, SERVICES},
 };
 
-/// So many held connections are between one client and one server: all of Linux's ephemeral ports.
+/// The most held connections between one client and one server: all of Linux's ephemeral ports.
 const LARGEST_POOL: u32 = 28_232;
 /// The outside has a server for every so many held connections.
 const HELD_PER_SERVER: u32 = 6_000;

@@ -75,7 +75,7 @@ const TOO_SMALL: &str = "more were open when the agent started, and its next sta
 struct Capacities {
     wanted: u32,
     affordable: u32,
-    /// That of the pinned table; 0 if there is none of this release.
+    /// The capacity of the pinned table; 0 if there is none of this release.
     present: u32,
     /// The least that holds the established flows.
     needed: u32,
