@@ -33,10 +33,14 @@ pub(crate) fn cluster(label: &str) -> Cluster {
         offload(machine, "under0", "tx off").unwrap();
     }
     cluster.receive_early().unwrap();
-    let ifindex = cluster.a.ifindex("under0").unwrap();
     let program: &mut Xdp = cluster.node_a.program(XDP).unwrap().try_into().unwrap();
-    let attach = || Ok(program.attach_to_if_index(ifindex, XdpMode::Driver)?);
-    cluster.a.run(attach).unwrap();
+    // On Linux 6.1, XDP_TX wakes a veth's peer only if that has a program too. This one passes all
+    // that the node sends.
+    for (netns, interface) in [(&cluster.a, "under0"), (&cluster.bridge, "to-a")] {
+        let ifindex = netns.ifindex(interface).unwrap();
+        let attach = || Ok(program.attach_to_if_index(ifindex, XdpMode::Driver)?);
+        netns.run(attach).unwrap();
+    }
     cluster
 }
 

@@ -27,7 +27,7 @@ pub(super) const TOOLS: [(&str, &str); 3] = [
     ("kmod", "modprobe"),
 ];
 /// The modules of `tests/bpf` that run without a filter.
-const MODULES: [&str; 8] = [
+const MODULES: [&str; 9] = [
     "load::",
     "task_ingress::",
     "underlay_ingress::",
@@ -36,6 +36,7 @@ const MODULES: [&str; 8] = [
     "stale_flows::",
     "spoofing::",
     "policy::",
+    "pushes::",
 ];
 /// Seconds after which a virtual machine is ended. Each test loads the eBPF programs that it uses,
 /// which takes the emulated verifier up to a minute.

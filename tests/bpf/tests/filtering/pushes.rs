@@ -47,8 +47,12 @@ fn check(
     let (_, subscriber) = server.recv_from(&mut buffer).unwrap();
     let mut arrives = |number| {
         server.send_to(&[number], subscriber).unwrap();
-        client.recv(&mut buffer).unwrap();
-        assert_eq!(buffer, [number], "{dialled:?}, {reason:?}");
+        let received = client.recv(&mut buffer).map(|_| buffer).ok();
+        assert_eq!(
+            received,
+            Some([number]),
+            "{client:?}, {dialled:?}, {reason:?}"
+        );
     };
     (1..5).for_each(&mut arrives);
     let before = dropped(node, reason);
