@@ -13,7 +13,7 @@ pub fn clear(cx: &mut Context) {
     (notes.is_untracked, notes.backend.service) = (false, 0);
 }
 
-/// Notes where the packet has gone. `ifindex`: see [`Notes::ifindex`].
+/// Notes where the packet has gone. With [`Egress::Task`], `ifindex` is the host's end of the veth.
 #[inline(always)]
 pub fn egress(cx: &Context, egress: Egress, ifindex: u32) {
     cx.notes.egress.set(egress);

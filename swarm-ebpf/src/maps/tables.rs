@@ -3,7 +3,7 @@
 //! The kernel gives the memory of a replaced or removed element to another key at once, also while
 //! a program reads it. So the agent never writes a copy that a program may read: it writes the idle
 //! one, flips [`Meta::flips`], and waits for an RCU grace period before it touches the other. A
-//! program keeps the [`Side`] with which it has begun. It sees all of one plan, and every value stays
+//! program keeps the `Side` with which it has begun. It sees all of one plan, and every value stays
 //! as it is until the program returns.
 //!
 //! So lookups return references into the tables. A global function cannot return one; those that need
