@@ -6,7 +6,8 @@ use alloc::{format, string::String, vec::Vec};
 
 use crate::{
     store::size_of,
-    types::{Condition, ServiceSpec},
+    time::Timestamp,
+    types::{AddressHolder, Condition, ServiceSpec},
 };
 
 const KIB: usize = 1024;
@@ -65,6 +66,25 @@ pub fn max_tasks(spec: &ServiceSpec) -> u64 {
     // A task has the ports twice: as they were asked for, and as they were allocated.
     let task = size_of(spec) + size_of(&spec.endpoint);
     MAX_REPLICAS.min((MAX_TASKS_BYTES / task) as u64)
+}
+
+/// The highest epoch or cycle that a node may report, unless the leader knows it. Both count the
+/// milliseconds of a leader's clock, and a restored swarm learns of later ones from its nodes.
+pub const fn highest_plausible_epoch(now: Timestamp) -> u64 {
+    const DAY_MS: u64 = 24 * 3600 * 1000;
+    now.0 / 1_000_000 + DAY_MS
+}
+
+/// Whether a leader or a successor can have begun this epoch of an ingress address. The record's
+/// own may be ahead of the clock, and each takeover without a leader adds one to it.
+pub fn is_plausible_claim(record: &AddressHolder, epoch: u64, now: Timestamp) -> bool {
+    const TAKEOVERS: u64 = 64;
+    epoch <= highest_plausible_epoch(now).max(record.epoch.saturating_add(TAKEOVERS))
+}
+
+/// Whether an epoch or cycle is far beyond any clock. A leader of 0.5.0 stored what nodes reported.
+pub const fn is_forged_epoch(epoch: u64) -> bool {
+    epoch > u64::MAX / 2
 }
 
 /// Shortens the text of an error to [`MAX_ERROR_BYTES`]. The middle goes, because errors begin with

@@ -9,6 +9,7 @@ use swarm_model::{
     feature_level,
     id::NodeId,
     labels::ingress_address::{addresses, constraints},
+    limits::{is_forged_epoch, is_plausible_claim},
     store::Draft,
     types::{AddressHolder, AddressReport, Availability, Cluster, Node, NodeState},
 };
@@ -28,10 +29,13 @@ pub(crate) fn drive(draft: &mut Draft<'_>) {
     let constraints = constraints(labels).unwrap_or_default();
     let follow = |address| {
         let stored = cluster.holders.iter().find(|it| it.address == address);
-        let record = AddressHolder {
+        let mut record = AddressHolder {
             address,
             ..stored.cloned().unwrap_or_default()
         };
+        if is_forged_epoch(record.epoch) {
+            record.epoch = epoch_at(draft.now());
+        }
         next(draft, record, &constraints)
     };
     let holders: Vec<_> = addresses(labels)
@@ -99,7 +103,12 @@ fn next(draft: &Draft<'_>, mut record: AddressHolder, constraints: &[Constraint]
     let is_able = |node: &&Node| {
         fits(node) && node.status.state == NodeState::Ready && report(node, &record).is_some()
     };
-    let claim = |node: &Node| report(node, &record).map_or(0, |it| it.epoch);
+    let claim = |node: &Node| {
+        let epoch = report(node, &record).map_or(0, |it| it.epoch);
+        let counts = constraints.iter().all(|it| it.matches(node))
+            && is_plausible_claim(&record, epoch, draft.now());
+        if counts { epoch } else { 0 }
+    };
     let listed = record.nodes().filter_map(|id| draft.node(id));
     let others = draft.nodes().filter(|it| record.rank(&it.id).is_none());
     let order: Vec<&Node> = listed
@@ -167,6 +176,17 @@ mod tests {
 
     /// n1 has held the address in epoch 7.
     fn after(change: Change) -> AddressHolder {
+        after_record(|it| it.epoch = 7, change)
+    }
+
+    fn after_record(stored: fn(&mut AddressHolder), change: Change) -> AddressHolder {
+        let store = store_with(stored, change);
+        let mut draft = Draft::new(&store, Timestamp::default());
+        drive(&mut draft);
+        draft.cluster().unwrap().holders[0].clone()
+    }
+
+    fn store_with(stored: fn(&mut AddressHolder), change: Change) -> Store {
         let (address, mut cluster) = ([192, 0, 2, 10].into(), Cluster::default());
         let mut nodes = ["n1", "n2", "n3"].map(node);
         for node in nodes.iter_mut().map(described) {
@@ -184,9 +204,9 @@ mod tests {
         cluster.holders.push(AddressHolder {
             address,
             node: id("n1"),
-            epoch: 7,
             ..AddressHolder::default()
         });
+        stored(&mut cluster.holders[0]);
         let mut store = Store::new();
         for object in nodes
             .map(Object::Node)
@@ -195,9 +215,7 @@ mod tests {
         {
             store.restore(object);
         }
-        let mut draft = Draft::new(&store, Timestamp::default());
-        drive(&mut draft);
-        draft.cluster().unwrap().holders[0].clone()
+        store
     }
 
     #[test]
@@ -227,5 +245,37 @@ mod tests {
             let record = after(change);
             assert_eq!((record.node, record.epoch), (id(holder), epoch), "{case}");
         }
+    }
+
+    #[test]
+    fn a_claim_counts_only_within_the_constraint_and_up_to_a_day_beyond_the_clock() {
+        const DAY: u64 = 86_400_000;
+        #[rustfmt::skip]
+        let cases: [(Change, &str, u64); 5] = [
+            (|it| own(&mut it[2]).epoch = DAY, "n3", DAY),
+            (|it| own(&mut it[2]).epoch = DAY + 1, "n1", 7),
+            (|it| own(&mut it[2]).epoch = u64::MAX, "n1", 7),
+            (|it| (it[0].status.state, own(&mut it[2]).epoch) = (NodeState::Down, u64::MAX), "n2", 8),
+            (|it| { own(&mut it[2]).epoch = 9; described(&mut it[2]).hostname = "db".into(); }, "n1", 7),
+        ];
+        for (case, (change, holder, epoch)) in cases.into_iter().enumerate() {
+            let record = after(change);
+            assert_eq!((record.node, record.epoch), (id(holder), epoch), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_stored_epoch_beyond_the_clock_stops_no_move() {
+        const AHEAD: u64 = 1 << 50;
+        let taken = after_record(
+            |it| it.epoch = AHEAD,
+            |it| own(&mut it[1]).epoch = AHEAD + 1,
+        );
+        assert_eq!((taken.node, taken.epoch), (id("n2"), AHEAD + 1));
+        let moved = after_record(
+            |it| it.epoch = u64::MAX,
+            |it| it[0].status.state = NodeState::Down,
+        );
+        assert_eq!((moved.node, moved.epoch), (id("n2"), 1));
     }
 }

@@ -9,8 +9,10 @@ use swarm_agent_core::{
     ingress::{Actions, Claim, ClaimMessage, Election, Event, Situation, TICK},
 };
 use swarm_agent_net::{Mac, NetlinkMonitor, neighbours::NeighbourSocket};
+use swarm_executor_base::sys::time::now;
 use swarm_model::{
     assignments::Assignments,
+    limits::is_plausible_claim,
     types::{AddressHolder, AddressReport},
 };
 use tokio::{
@@ -67,7 +69,8 @@ pub(super) async fn run(shared: &IngressAddresses, network: &Network, address: I
             Ok((sender, message)) = inbox.recv() => {
                 let peer = set.endpoints_of_task(None).find(|it| it.address == sender);
                 let peer = peer.filter(|_| message.address == address);
-                peer.map_or(Event::Change, |it| Event::Peer(it.node.clone(), message.claim))
+                let claim = plausible_claim(&set, message);
+                peer.map_or(Event::Change, |it| Event::Peer(it.node.clone(), claim))
             }
             Ok(()) = nics.changed() => own.follow_nic().await,
             Ok(()) = assignments.changed() => Event::Change,
@@ -79,6 +82,13 @@ pub(super) async fn run(shared: &IngressAddresses, network: &Network, address: I
     own.program().await;
     own.report(None);
     lock(&shared.handovers).remove(&address);
+}
+
+/// A forged epoch would stay the election's highest, and outrank every later record.
+fn plausible_claim(set: &Assignments, message: ClaimMessage) -> Option<Claim> {
+    let record = set.holders().find(|it| it.address == message.address)?;
+    let is_plausible = |it: &Claim| is_plausible_claim(record, it.epoch, now());
+    message.claim.filter(is_plausible)
 }
 
 async fn watch_nics(changed: watch::Sender<()>) {

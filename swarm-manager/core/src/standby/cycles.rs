@@ -6,6 +6,7 @@ use core::time::Duration;
 use swarm_model::{
     id::NodeId,
     labels::{cron::Schedule, node_wait, volume::POLICY},
+    limits::is_forged_epoch,
     store::Draft,
     time::Timestamp,
     types::{Availability, CycleFault, Node, NodeState, Standby, Volume, VolumeData},
@@ -185,7 +186,8 @@ fn begin(draft: &mut Draft<'_>, group: &Group, target: &NodeId) {
     let names: Vec<String> = group.volumes.iter().map(|it| it.name.clone()).collect();
     let known = || group.volumes.iter().filter_map(|it| it.standby.as_ref());
     let last = known()
-        .map(|it| it.cycle.max(it.copy.as_ref().map_or(0, |copy| copy.cycle)))
+        .flat_map(|it| [it.cycle, it.copy.as_ref().map_or(0, |copy| copy.cycle)])
+        .filter(|it| !is_forged_epoch(*it))
         .max();
     let cycle = last
         .unwrap_or_default()

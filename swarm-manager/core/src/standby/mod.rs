@@ -13,6 +13,7 @@ use swarm_model::{
     feature_level,
     id::NodeId,
     labels::{cron::Schedule, volume},
+    limits::is_forged_epoch,
     store::Draft,
     time::Timestamp,
     types::{NodeState, Standby, Volume, VolumeData},
@@ -80,6 +81,7 @@ pub(crate) fn edit(draft: &mut Draft<'_>, name: &str, change: impl FnOnce(&mut S
     };
     let standby = volume.standby.get_or_insert_default();
     let before = [standby.node.clone(), standby.copy_node.clone()];
+    forget_forged_cycles(standby);
     change(standby);
     if standby.copy.is_none() || draft.node(&standby.copy_node).is_none() {
         (standby.copy, standby.copy_node) = (None, NodeId::default());
@@ -96,6 +98,17 @@ pub(crate) fn edit(draft: &mut Draft<'_>, name: &str, change: impl FnOnce(&mut S
         .collect();
     standby.former = former.into_iter().collect();
     draft.put_volume(volume);
+}
+
+/// Lets the cycles follow the clock again. The node of such a copy keeps it.
+fn forget_forged_cycles(standby: &mut Standby) {
+    standby.copy.take_if(|it| is_forged_epoch(it.cycle));
+    if is_forged_epoch(standby.ended) {
+        standby.ended = 0;
+    }
+    if is_forged_epoch(standby.cycle) {
+        standby.cycle = standby.ended;
+    }
 }
 
 /// A copy outlives its service, as the volume does. It ends with the label, but only while the home

@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use swarm_model::{
     id::NodeId,
-    limits::shorten,
+    limits::{highest_plausible_epoch, shorten},
     store::{Draft, size_of},
     types::{CycleFault, Volume},
     volumes::{VolumeFact, VolumeReport},
@@ -35,6 +35,7 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
         end_cycle(draft, &standby.group.clone(), *cycle, error, *fault);
     } else if let VolumeFact::Standby(copy) = &report.fact
         && size_of(copy) <= MAX_COPY_BYTES
+        && copy.cycle <= standby.cycle.max(highest_plausible_epoch(draft.now()))
     {
         edit(draft, &report.name, |it| {
             let is_newer = copy.cycle > it.copy.as_ref().map_or(0, |known| known.cycle);

@@ -5,6 +5,7 @@ use swarm_model::{
     assignments,
     id::ServiceId,
     labels::volume::STANDBY,
+    limits::highest_plausible_epoch,
     requests::VolumeChange,
     store::Draft,
     types::{Availability, CycleFault, Generation, MovePhase, OtherCopy, ServiceSpec, Standby},
@@ -90,6 +91,16 @@ impl World {
         }
         self.run();
         target
+    }
+
+    /// n1 reports a copy of this cycle, or none for 0. The agents do not run.
+    fn claim_copy(&mut self, cycle: u64) {
+        let copy = Generation {
+            cycle,
+            ..self.standby().copy.unwrap_or_default()
+        };
+        let report = VolumeReport::of(self.volume(), VolumeFact::Standby(copy));
+        self.cluster.send_report(&id("n1"), &Report::Volume(report));
     }
 
     fn sync(&mut self) {
@@ -281,5 +292,44 @@ fn status_advises_a_forced_cycle_only_for_a_source_that_looks_wiped() {
         world.sync();
         assert_eq!(world.end_with("it has failed", fault), "n1");
         assert!(world.remedy().unwrap().contains(command));
+    }
+}
+
+#[test]
+fn a_reported_cycle_counts_up_to_a_day_beyond_the_clock() {
+    let (mut world, _) = World::with_standby();
+    let (known, highest) = (
+        world.standby().cycle,
+        highest_plausible_epoch(world.cluster.now),
+    );
+    // The leader of a restored swarm has not begun the last one.
+    for (claimed, stored) in [
+        (u64::MAX, known),
+        (highest + 1000, known),
+        (highest, highest),
+    ] {
+        world.claim_copy(claimed);
+        assert_eq!(world.standby().copy.unwrap().cycle, stored);
+    }
+    world.sync();
+    assert!(world.standby().running().is_some());
+}
+
+#[test]
+fn cycles_go_on_after_an_earlier_leader_has_stored_the_last_number() {
+    let (mut world, _) = World::with_standby();
+    let mut volume = world.volume().clone();
+    let standby = volume.standby.as_mut().unwrap();
+    (standby.cycle, standby.ended) = (u64::MAX, u64::MAX);
+    standby.copy.as_mut().unwrap().cycle = u64::MAX;
+    let mut draft = Draft::new(&world.cluster.store, world.cluster.now);
+    draft.put_volume(volume);
+    let change = draft.into_transaction();
+    world.cluster.commit(change);
+    world.wait(1);
+    for _ in 0..2 {
+        world.sync();
+        assert_eq!(world.end_cycle(""), "n1");
+        assert!(world.standby().cycle < highest_plausible_epoch(world.cluster.now));
     }
 }
