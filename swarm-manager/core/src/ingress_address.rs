@@ -8,10 +8,10 @@ use swarm_model::{
     constraint::Constraint,
     feature_level,
     id::NodeId,
-    labels::ingress_address::{addresses, constraints},
+    labels::ingress_address::{addresses, constraints, hooks_count},
     limits::{is_forged_epoch, is_plausible_claim},
     store::Draft,
-    types::{AddressHolder, AddressReport, Availability, Cluster, Node, NodeState},
+    types::{AddressHolder, AddressReport, Availability, Cluster, Node, NodeState, Role},
 };
 
 use crate::volumes::{epoch_at, hostname};
@@ -91,12 +91,33 @@ pub(crate) fn misfit(
     reasons.into_iter().find(|it| it.0).map(|it| it.1)
 }
 
-fn next(draft: &Draft<'_>, mut record: AddressHolder, constraints: &[Constraint]) -> AddressHolder {
-    let matching = draft
+/// Whether hooks move the address. Once they do, they go on while any candidate has one.
+fn uses_hooks(draft: &Draft<'_>, record: &AddressHolder, constraints: &[Constraint]) -> bool {
+    let matches = |node: &&Node| constraints.iter().all(|it| it.matches(node));
+    let candidates = || draft.nodes().filter(matches);
+    let hooks = candidates().filter_map(|node| Some(report(node, record)?.has_hook));
+    let has_any = hooks.max().unwrap_or(record.has_hook);
+    if record.has_hook || !has_any {
+        return has_any;
+    }
+    let reports = draft
         .nodes()
-        .filter(|node| constraints.iter().all(|it| it.matches(node)));
-    let hooks = matching.filter_map(|node| Some(report(node, &record)?.has_hook));
-    record.has_hook = hooks.max().unwrap_or(record.has_hook);
+        .filter_map(|node| Some((node, report(node, record)?)));
+    let reports: Vec<_> = reports.collect();
+    // Otherwise the first node to report would decide.
+    let is_awaited = |node: &Node| {
+        let level = node.description.as_ref().map(|it| it.feature_level);
+        node.status.state != NodeState::Down
+            && level >= Some(feature_level::INGRESS_ADDRESS)
+            && report(node, record).is_none()
+    };
+    let is_on_manager =
+        (reports.iter()).any(|it| it.0.role_now() == Role::Manager && it.1.has_hook);
+    hooks_count(constraints, &reports) && (is_on_manager || !candidates().any(is_awaited))
+}
+
+fn next(draft: &Draft<'_>, mut record: AddressHolder, constraints: &[Constraint]) -> AddressHolder {
+    record.has_hook = uses_hooks(draft, &record, constraints);
     let has_replies = |node| report(node, &record).is_some_and(|it| it.has_replies);
     record.has_replies = record.has_replies || draft.nodes().any(has_replies);
     let fits = |node: &Node| misfit(node, &record, constraints).is_none();
@@ -162,7 +183,10 @@ mod tests {
     };
 
     use super::*;
-    use crate::fixtures::{id, node};
+    use crate::{
+        control::{Observations, findings},
+        fixtures::{id, node},
+    };
 
     fn described(node: &mut Node) -> &mut NodeDescription {
         node.description.as_mut().unwrap()
@@ -239,7 +263,7 @@ mod tests {
             (|it| own(&mut it[0]).is_on_link = false, "n2", 8),
             (|it| (it[0].status.state, own(&mut it[2]).epoch) = (NodeState::Disconnected, 7), "n3", 8),
             (|it| own(&mut it[2]).epoch = 9, "n3", 9),
-            (|it| own(&mut it[2]).has_hook = true, "n3", 8),
+            (|it| own(&mut it[2]).has_hook = true, "n1", 7),
         ];
         for (case, (change, holder, epoch)) in cases.into_iter().enumerate() {
             let record = after(change);
@@ -277,5 +301,51 @@ mod tests {
             |it| it[0].status.state = NodeState::Down,
         );
         assert_eq!((moved.node, moved.epoch), (id("n2"), 1));
+    }
+
+    #[test]
+    fn a_workers_hook_excludes_other_nodes_only_beside_the_hook_of_a_manager() {
+        // n3 has a hook. The constraint excludes the hostname `db`.
+        fn hook(nodes: &mut [Node; 3]) -> &mut [Node] {
+            own(&mut nodes[2]).has_hook = true;
+            &mut nodes[..2]
+        }
+        #[rustfmt::skip]
+        let cases: [(Change, &str, bool); 8] = [
+            (|it| own(&mut it[2]).has_hook = true, "n1", false),
+            (|it| for node in hook(it) { described(node).findings.ingress.clear(); }, "n1", false),
+            (|it| for node in hook(it) { node.status.state = NodeState::Down; }, "n3", false),
+            (|it| for node in hook(it) { own(node).has_hook = true; }, "n1", true),
+            (|it| for node in hook(it) { own(node).is_on_link = false; }, "n3", true),
+            (|it| for node in hook(it) { described(node).hostname = "db".into(); }, "n3", true),
+            (|it| (it[2].spec.role, own(&mut it[2]).has_hook) = (Role::Manager, true), "n3", true),
+            (|it| { own(&mut hook(it)[1]).has_hook = true; it[1].spec.role = Role::Manager; }, "n2", true),
+        ];
+        for (case, (change, holder, has_hook)) in cases.into_iter().enumerate() {
+            let record = after(change);
+            assert_eq!(
+                (record.node, record.has_hook),
+                (id(holder), has_hook),
+                "{case}"
+            );
+        }
+    }
+
+    #[test]
+    fn hooks_that_are_in_use_stay_so_while_a_candidate_has_one() {
+        let in_use = |it: &mut AddressHolder| (it.epoch, it.has_hook) = (7, true);
+        assert!(after_record(in_use, |it| own(&mut it[0]).has_hook = true).has_hook);
+        assert!(!after_record(in_use, |_| {}).has_hook);
+    }
+
+    #[test]
+    fn an_unused_hook_is_a_problem() {
+        let is_listed = |stored: fn(&mut AddressHolder)| {
+            let store = store_with(stored, |it| own(&mut it[2]).has_hook = true);
+            let found = findings(&store, &Observations::default(), Timestamp::default());
+            (found.problems.iter()).any(|it| it.summary.ends_with("does not use the hook of n3"))
+        };
+        assert!(is_listed(|_| {}));
+        assert!(!is_listed(|it| it.has_hook = true));
     }
 }

@@ -7,7 +7,7 @@ use swarm_go::value::list;
 
 use crate::{
     constraint::Constraint,
-    types::{AddressReport, Labels, Node, PublishMode, ServiceMode, ServiceSpec},
+    types::{AddressReport, Labels, Node, PublishMode, Role, ServiceMode, ServiceSpec},
 };
 
 /// The label with at most one address of each family.
@@ -76,6 +76,16 @@ pub(super) fn check(labels: &Labels) -> Result<(), String> {
     Ok(())
 }
 
+/// Whether the hooks of the nodes count. They exclude the nodes without one, so a worker's report
+/// is not enough: a manager has a hook too, or no node within the constraints is excluded.
+pub fn hooks_count(constraints: &[Constraint], reports: &[(&Node, &AddressReport)]) -> bool {
+    let fits = |node: &Node| constraints.iter().all(|it| it.matches(node));
+    let fitting = || reports.iter().filter(|it| fits(it.0)).map(|it| it.1);
+    let mut managers = reports.iter().filter(|it| it.0.role_now() == Role::Manager);
+    fitting().any(|it| it.has_hook)
+        && (managers.any(|it| it.1.has_hook) || fitting().all(|it| it.has_hook || !it.is_on_link))
+}
+
 /// Judges a new address by the reports of the nodes that have probed for it.
 pub fn check_free(
     address: IpAddr,
@@ -85,13 +95,18 @@ pub fn check_free(
     let fits = |node: &Node| constraints.iter().all(|it| it.matches(node));
     let fitting = || reports.iter().filter(|it| fits(it.0)).map(|it| it.1);
     // A cloud's network replies for every address.
-    if fitting().any(|it| it.has_hook) {
+    if hooks_count(constraints, reports) {
         return Ok(());
     }
     if let Some((_, found)) = reports.iter().find(|it| !it.1.rival.is_empty()) {
         let mac = &found.rival;
+        let advice = if fitting().any(|it| it.has_hook) {
+            ". In a cloud, give a manager a hook too, or select the nodes with one by --ingress-constraint"
+        } else {
+            ""
+        };
         return Err(format!(
-            "the ingress address {address} is in use: {mac} replies for it"
+            "the ingress address {address} is in use: {mac} replies for it{advice}"
         ));
     }
     if fitting().any(|it| it.is_on_link) {
@@ -192,6 +207,30 @@ mod tests {
                 Ok(count) => assert_eq!(found.unwrap().len(), count),
                 Err(part) => assert!(format!("{}", found.unwrap_err()).contains(part), "{text}"),
             }
+        }
+    }
+
+    #[test]
+    fn a_workers_hook_alone_does_not_excuse_an_address_that_is_in_use() {
+        let (mut manager, worker) = (crate::fixtures::node("n1"), crate::fixtures::node("n2"));
+        manager.spec.role = Role::Manager;
+        let report = |has_hook| AddressReport {
+            is_on_link: true,
+            has_hook,
+            rival: "02:00:00:00:00:01".into(),
+            ..AddressReport::default()
+        };
+        for (on_manager, constraint, is_accepted) in [
+            (false, None, false),
+            (true, None, true),
+            (false, Some("node.role==worker"), true),
+        ] {
+            let constraints: Vec<Constraint> =
+                constraint.iter().map(|it| it.parse().unwrap()).collect();
+            let (first, second) = (report(on_manager), report(true));
+            let reports = [(&manager, &first), (&worker, &second)];
+            let checked = check_free([192, 0, 2, 10].into(), &constraints, &reports);
+            assert_eq!(checked.is_ok(), is_accepted, "{checked:?}");
         }
     }
 }

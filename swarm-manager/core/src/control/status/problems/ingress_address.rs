@@ -7,7 +7,7 @@ use swarm_model::{
     labels::ingress_address::constraints,
     requests::{Problem, ProblemKind},
     store::Store,
-    types::AddressHolder,
+    types::{AddressHolder, AddressReport},
 };
 
 use crate::ingress_address::{misfit, report};
@@ -19,7 +19,13 @@ pub(super) fn problems(store: &Store) -> Vec<Problem> {
     let constraints = constraints(&cluster.spec.annotations.labels).unwrap_or_default();
     let holders = cluster.holders.iter();
     holders
-        .filter_map(|it| problem(store, it, &constraints))
+        .flat_map(|it| {
+            [
+                problem(store, it, &constraints),
+                unused_hook(store, it, &constraints),
+            ]
+        })
+        .flatten()
         .collect()
 }
 
@@ -41,6 +47,29 @@ fn dead_port(store: &Store, record: &AddressHolder) -> Option<Problem> {
             .because(cause)
             .then(remedy),
     )
+}
+
+fn unused_hook(
+    store: &Store,
+    record: &AddressHolder,
+    constraints: &[Constraint],
+) -> Option<Problem> {
+    if record.has_hook {
+        return None;
+    }
+    let find = |is_wanted: fn(&AddressReport) -> bool| {
+        let mut candidates = store
+            .nodes()
+            .filter(|node| constraints.iter().all(|it| it.matches(node)));
+        let node = candidates.find(|node| report(node, record).is_some_and(is_wanted))?;
+        Some(super::name(node))
+    };
+    let with = find(|it| it.has_hook)?;
+    let without = find(|it| it.is_on_link && !it.has_hook)?;
+    let cause = format!("it would exclude {without}, which has none, and no manager has one");
+    let remedy = "swarm-manager swarm update --ingress-constraint CONSTRAINT   # for the nodes with a hook; or give a manager one";
+    let unused = about(record, &format!("does not use the hook of {with}"));
+    Some(unused.because(cause).then(remedy))
 }
 
 fn problem(store: &Store, record: &AddressHolder, constraints: &[Constraint]) -> Option<Problem> {
