@@ -3,7 +3,7 @@
 //! them, marks all of its group as complete, and only then marks the older ones as superseded. So a
 //! crash at any point leaves one generation that the whole group has.
 
-use alloc::{format, string::String};
+use alloc::{collections::BTreeMap, format, string::String};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -222,6 +222,25 @@ pub fn check_freeze(estimate: Duration, limit: Duration) -> Result<(), String> {
     ))
 }
 
+/// The last cycle for which a home has frozen each group, by the group's first volume.
+#[derive(Debug, Default)]
+pub struct FrozenCycles(BTreeMap<String, u64>);
+
+impl FrozenCycles {
+    /// Admits one freeze for each cycle. The target asks for it, and could do so without end.
+    pub fn admit(&mut self, name: &str, cycle: u64) -> Result<(), String> {
+        if self.0.insert(name.into(), cycle) == Some(cycle) {
+            return Err("this cycle has had its freeze: the next one makes the copy".into());
+        }
+        Ok(())
+    }
+
+    /// Forgets a volume that has no standby any more.
+    pub fn forget(&mut self, name: &str) {
+        self.0.remove(name);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{SlotState::*, *};
@@ -339,6 +358,26 @@ mod tests {
                 let checked = check_not_wiped(&volume, Some(&old), &new);
                 assert_eq!(checked.is_err(), is_wiped && !is_forced, "{new:?}");
             }
+        }
+    }
+
+    #[test]
+    fn each_cycle_of_a_group_has_one_freeze() {
+        let mut frozen = FrozenCycles::default();
+        for (name, cycle, is_admitted) in [
+            ("db", 7, true),
+            ("db", 7, false),
+            ("files", 7, true),
+            ("db", 7, false),
+            ("db", 8, true),
+            // A restored leader has a slower clock.
+            ("db", 5, true),
+        ] {
+            assert_eq!(
+                frozen.admit(name, cycle).is_ok(),
+                is_admitted,
+                "{name} {cycle}"
+            );
         }
     }
 }

@@ -26,6 +26,8 @@ const PAUSES: [Duration; 3] = [
     Duration::from_secs(30),
     Duration::from_mins(3),
 ];
+/// The least time between two cycles whose target reports success and then withdraws its copy.
+const LOST_COPY_PAUSE: Duration = Duration::from_secs(30);
 
 fn is_up(draft: &Draft<'_>, id: &NodeId) -> bool {
     draft
@@ -82,12 +84,12 @@ fn due(
     // The clock of an earlier leader may have been ahead.
     let started = Some(standby.started).filter(|it| *it < now + Duration::from_mins(1));
     let next = schedule.after(started.unwrap_or_default());
-    let is_exposed = standby.copy.is_none() || standby.copy_node == volume.node;
     match usize::try_from(standby.failures).ok()?.checked_sub(1) {
         _ if standby.is_requested || started.is_none() => Some(now),
         Some(earlier) if earlier < PAUSES.len() => Some(standby.failed_at + PAUSES[earlier]),
         Some(_) => next.max(PAUSES.last().map(|pause| standby.failed_at + *pause)),
-        None if is_exposed => Some(now),
+        None if standby.copy.is_none() => Some(standby.started + LOST_COPY_PAUSE),
+        None if standby.copy_node == volume.node => Some(now),
         None => next,
     }
 }

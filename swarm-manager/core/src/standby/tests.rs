@@ -333,3 +333,25 @@ fn cycles_go_on_after_an_earlier_leader_has_stored_the_last_number() {
         assert!(world.standby().cycle < highest_plausible_epoch(world.cluster.now));
     }
 }
+
+#[test]
+fn a_target_that_withdraws_its_copy_gets_the_next_cycle_after_a_pause_or_by_a_sync() {
+    let withdraw = |world: &mut World| {
+        world.disk("n1").standby[0] = None;
+        world.claim_copy(0);
+        world.wait(1);
+        assert_eq!(
+            (world.standby().copy, world.standby().running()),
+            (None, None)
+        );
+    };
+    let (mut world, _) = World::with_standby();
+    world.sync();
+    world.end_cycle("");
+    withdraw(&mut world);
+    world.wait(30);
+    assert_eq!(world.end_cycle(""), "n1");
+    withdraw(&mut world);
+    world.sync();
+    assert_eq!(world.end_cycle(""), "n1");
+}

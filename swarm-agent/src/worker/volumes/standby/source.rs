@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
-use swarm_agent_core::standby::check_freeze;
+use swarm_agent_core::standby::{FrozenCycles, check_freeze};
 use swarm_agent_executor::{
     Container, ContainerId, Status, VolumeDisk,
     copier::{self, Snapshot},
@@ -44,6 +44,7 @@ pub(super) struct Source {
     indexes: BTreeMap<String, Indexes>,
     live: BTreeMap<String, LivePass>,
     frozen: BTreeMap<String, (u64, Header, Snapshot)>,
+    frozen_cycles: FrozenCycles,
 }
 
 /// The last full pass of each index of a volume.
@@ -91,6 +92,8 @@ pub(crate) fn send_to_standby(
         return source.send_live(&host.volumes.disk, pass, out);
     }
     if standby.group.first() == Some(&pass.name) {
+        let admitted = source.frozen_cycles.admit(&pass.name, pass.cycle);
+        admitted.map_err(anyhow::Error::msg)?;
         source.freeze(host, run_dir, &standby)?;
     }
     let frozen = source
@@ -132,6 +135,7 @@ pub(super) fn tidy(volumes: &Volumes, name: &str, volume: Option<&Volume>) -> an
         .retain(|other, it| other != name || it.cycle > ended);
     if standby.is_none() {
         source.indexes.remove(name);
+        source.frozen_cycles.forget(name);
         volumes.disk.forget_standby_indexes(name)?;
     }
     Ok(())
