@@ -16,8 +16,9 @@ use swarm_model::{
     spec_templates::Context,
     store::{ObjectId, Store},
     types::{
-        Attachment, ConditionKind, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node,
-        NodeState, PublishMode, Service, StoredFile, Task, TaskState, Volume, VolumeData,
+        Annotations, Attachment, ConditionKind, ContainerSpec, EndpointMode, Meta, MovePhase,
+        MoveRetry, Network, Node, NodeState, PublishMode, Service, StoredFile, Task, TaskSpec,
+        TaskState, Volume, VolumeData,
     },
     volumes::mounted,
 };
@@ -92,8 +93,33 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
                     tasks.extend(with_next_image(store, task).filter(|_| volume.moving.is_some()));
                 }
             }
+            let tasks = tasks.into_iter().map(for_pull).collect();
             VolumeInfo { volume, tasks }
         })
+}
+
+/// The task for a node that only pulls its image: its name, its image and the credentials.
+fn for_pull(task: Task) -> Task {
+    Task {
+        id: task.id,
+        service: task.service,
+        service_annotations: Annotations {
+            name: task.service_annotations.name,
+            ..Annotations::default()
+        },
+        slot: task.slot,
+        node: task.node,
+        spec: TaskSpec {
+            container: ContainerSpec {
+                image: task.spec.container.image,
+                registry_auth: task.spec.container.registry_auth,
+                ..ContainerSpec::default()
+            },
+            local_image: task.spec.local_image,
+            ..TaskSpec::default()
+        },
+        ..Task::default()
+    }
 }
 
 /// The task as its replacement would be, if an unfinished update gives that another image.

@@ -355,3 +355,28 @@ fn a_target_that_withdraws_its_copy_gets_the_next_cycle_after_a_pause_or_by_a_sy
     world.sync();
     assert_eq!(world.end_cycle(""), "n1");
 }
+
+#[test]
+fn the_targets_of_cycles_and_moves_get_the_image_of_a_task_and_no_environment() {
+    let mut spec = labelled("keep", "@yearly");
+    spec.task.container.env.push("PASSWORD=hunter2".into());
+    spec.task.container.args.push("--password=hunter2".into());
+    spec.annotations
+        .labels
+        .insert("password".into(), "hunter2".into());
+    let (mut world, _) = World::with(spec);
+    let check = |world: &World, node: &str| {
+        let assigned = assignments_for(&world.cluster.store, &id(node));
+        let info = assignments::volumes(&assigned).next().unwrap();
+        let task = &info.tasks[0];
+        assert_eq!(
+            (&*task.name(), &*task.spec.container.image),
+            ("db.1", "nginx:1")
+        );
+        assert!(!alloc::format!("{info:?}").contains("hunter2"), "{info:?}");
+    };
+    check(&world, "n1");
+    world.stalls_in = Some(MovePhase::Copying);
+    world.change(&VolumeChange::Move("n3".into())).unwrap();
+    check(&world, "n3");
+}
