@@ -106,7 +106,8 @@ pub fn change_volume(
             request_cycle(&mut draft, find(store, name)?, *is_forced)?;
         }
         VolumeChange::Promote { node, copy } => {
-            promote(&mut draft, find_node(store, node)?, copy, rng)?;
+            let (node, group) = (find_node(store, node)?, promoted_group(&draft, name, copy)?);
+            promote(&mut draft, node, &group, copy.cycle, rng)?;
         }
         VolumeChange::Unpin => draft.put_volume(Volume {
             is_pinned: false,
@@ -137,16 +138,44 @@ fn request_cycle(
     Ok(())
 }
 
+/// The volumes of a copy's group that belong with `name`. The copy's node reports the group, and
+/// must not get the volumes of other services by it. A restored swarm may lack a member's record.
+fn promoted_group(
+    draft: &Draft<'_>,
+    name: &str,
+    copy: &Generation,
+) -> Result<Vec<String>, ControlError> {
+    if !copy.group.iter().any(|it| it == name) {
+        return Err(refused(format!(
+            "the node's standby copy is not one of volume {name}"
+        )));
+    }
+    let has_cycle_with = |first: &str, second: &str| {
+        let standby = draft.volume(first).and_then(|it| it.standby.as_ref());
+        standby.is_some_and(|it| it.group.iter().any(|member| member == second))
+    };
+    let mounted_beside = connected(draft, name, |_| true);
+    let belongs = |other: &&String| {
+        *other == name
+            || draft.volume(other).is_none()
+            || mounted_beside.contains(other)
+            || has_cycle_with(name, other)
+            || has_cycle_with(other, name)
+    };
+    Ok(copy.group.iter().filter(belongs).cloned().collect())
+}
+
 /// Makes a node's standby copies of a group the data. The home has newer data, and sets it aside.
 fn promote(
     draft: &mut Draft<'_>,
     node: &Node,
-    copy: &Generation,
+    group: &[String],
+    cycle: u64,
     rng: &mut dyn Random,
 ) -> Result<(), ControlError> {
-    for name in &copy.group {
+    for name in group {
         let before = draft.volume(name).cloned().unwrap_or_default();
-        if before.node == node.id && before.promoted == Some(copy.cycle) {
+        if before.node == node.id && before.promoted == Some(cycle) {
             continue;
         }
         if before.node == node.id && before.data != VolumeData::Missing {
@@ -158,7 +187,7 @@ fn promote(
         let own = before.standby.as_ref().filter(|it| it.copy_node == node.id);
         if own
             .and_then(|it| it.copy.as_ref())
-            .is_some_and(|it| it.cycle > copy.cycle)
+            .is_some_and(|it| it.cycle > cycle)
         {
             return Err(refused(format!(
                 "volume {name} has just got a newer copy: try again"
@@ -166,7 +195,7 @@ fn promote(
         }
         adopt(draft, name, node, false, rng)?;
         let mut volume = draft.volume(name).cloned().unwrap_or_default();
-        (volume.data, volume.promoted) = (VolumeData::Arriving, Some(copy.cycle));
+        (volume.data, volume.promoted) = (VolumeData::Arriving, Some(cycle));
         for old in &mut volume.old_copies {
             old.is_newer |= old.node == before.node;
         }
@@ -214,6 +243,11 @@ fn adopted_with(draft: &Draft<'_>, name: &str, node: &NodeId) -> Vec<String> {
         volume.moving.is_none()
             && (is_home || volume.other_copy(node).is_some_and(|it| it.has_data))
     };
+    connected(draft, name, is_open)
+}
+
+/// The other volumes that tasks mount beside this one, or beside another member.
+fn connected(draft: &Draft<'_>, name: &str, is_member: impl Fn(&Volume) -> bool) -> Vec<String> {
     let mut group = Vec::from([String::from(name)]);
     let mut next = 0;
     while let Some(member) = group.get(next).and_then(|name| draft.volume(name)) {
@@ -226,7 +260,8 @@ fn adopted_with(draft: &Draft<'_>, name: &str, node: &NodeId) -> Vec<String> {
             let mounts = mounted(&task);
             let is_user = mounts.iter().any(|mount| mount.name == member.name);
             for mount in mounts.into_iter().filter(|_| is_user) {
-                if !group.contains(&mount.name) && draft.volume(&mount.name).is_some_and(is_open) {
+                if !group.contains(&mount.name) && draft.volume(&mount.name).is_some_and(&is_member)
+                {
                     group.push(mount.name);
                 }
             }

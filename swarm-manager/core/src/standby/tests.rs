@@ -13,11 +13,11 @@ use swarm_model::{
 };
 
 use crate::{
-    control::{Observations, findings},
+    control::{Observations, change_volume, findings},
     dispatch::assignments_for,
     fixtures::id,
     leader::Report,
-    volumes::tests::{World, constrain, database},
+    volumes::tests::{World, constrain, database, mount},
 };
 
 fn labelled(policy: &str, schedule: &str) -> ServiceSpec {
@@ -379,4 +379,36 @@ fn the_targets_of_cycles_and_moves_get_the_image_of_a_task_and_no_environment() 
     world.stalls_in = Some(MovePhase::Copying);
     world.change(&VolumeChange::Move("n3".into())).unwrap();
     check(&world, "n3");
+}
+
+#[test]
+fn a_promotion_takes_the_volumes_of_its_group_and_no_other_that_the_node_names() {
+    let mut spec = labelled("keep", "@yearly");
+    spec.task.container.mounts.push(mount("wal"));
+    let (mut world, _) = World::with(spec);
+    let mut other = database("other", "keep");
+    other.task.container.mounts = [mount("private")].into();
+    constrain(&mut other, "n3");
+    world.create(other);
+    let promote = |group: &[&str]| {
+        let copy = Generation {
+            cycle: 1,
+            group: group.iter().copied().map(String::from).collect(),
+            ..Generation::default()
+        };
+        let node = "n1".into();
+        VolumeChange::Promote { node, copy }
+    };
+    assert!(world.change(&promote(&["private"])).is_err());
+    let (change, cluster) = (promote(&["data", "private", "wal"]), &mut world.cluster);
+    let promoted = change_volume(
+        &cluster.store,
+        "data",
+        &change,
+        cluster.now,
+        &mut cluster.rng,
+    );
+    cluster.commit(promoted.unwrap());
+    let home = |name: &str| cluster.store.volume(name).unwrap().hostname.clone();
+    assert_eq!(["data", "wal", "private"].map(home), ["n1", "n1", "n3"]);
 }
