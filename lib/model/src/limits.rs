@@ -99,14 +99,24 @@ pub fn shorten(text: &mut String) {
     }
 }
 
+/// Shortens a text that a node reports, and replaces the control characters that a terminal would
+/// act on. Docker's client prints them as they are.
+pub fn sanitize(text: &mut String) {
+    let is_unsafe = |it: char| it.is_control() && !matches!(it, '\n' | '\t');
+    if text.contains(is_unsafe) {
+        *text = text.replace(is_unsafe, " ");
+    }
+    shorten(text);
+}
+
 /// Limits the number and the size of the conditions that an agent reports.
 pub fn shorten_conditions(all: &mut Vec<Condition>) {
     const MAX_CONDITIONS: usize = 16;
     all.truncate(MAX_CONDITIONS);
     let mut bytes = 0;
     all.retain_mut(|it| {
-        shorten(&mut it.text);
-        shorten(&mut it.subject);
+        sanitize(&mut it.text);
+        sanitize(&mut it.subject);
         bytes += it.text.len() + it.subject.len();
         bytes <= 2 * MAX_ERROR_BYTES
     });

@@ -1,17 +1,19 @@
-//! Size limits for what agents report. Every manager stores it in the Raft log, so a faulty or
-//! compromised worker must not be able to fill their disks.
+//! Limits for what agents report. Every manager stores it in the Raft log, so a faulty or
+//! compromised worker must not be able to fill their disks, or to control an operator's terminal.
 
 use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     error::{Code, ControlError},
-    limits::{shorten, shorten_conditions},
+    limits::{sanitize, shorten_conditions},
     store::size_of,
     types::{Announcements, Drivers, HostFindings, NodeDescription, Task, TaskStatus},
 };
 
 /// Length of a container's identifier.
 const CONTAINER_ID: usize = 64;
+/// Most bytes of a hostname, a version or the name of a platform.
+const NAME: usize = 255;
 /// Most warnings of a host.
 const WARNINGS: usize = 16;
 /// Most ports of a host's processes that are stored.
@@ -24,12 +26,13 @@ const DESCRIPTION: usize = 64 * 1024;
 
 /// The status as it is stored.
 pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
-    shorten(&mut status.message);
-    shorten(&mut status.err);
+    sanitize(&mut status.message);
+    sanitize(&mut status.err);
     shorten_conditions(&mut status.conditions);
     if let Some(container) = &mut status.container {
+        sanitize(&mut container.container_id);
         truncate(&mut container.container_id, CONTAINER_ID);
-        shorten(&mut container.image_volume_path);
+        sanitize(&mut container.image_volume_path);
     }
     status.host_ports.truncate(task.host_ports().count());
     status
@@ -39,9 +42,13 @@ pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
 /// missed by a constraint.
 pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, ControlError> {
     let mut stored = given.clone();
+    name(&mut stored.hostname);
+    name(&mut stored.engine_version);
+    name(&mut stored.platform.architecture);
+    name(&mut stored.platform.os);
     stored.warnings.truncate(WARNINGS);
     for warning in &mut stored.warnings {
-        shorten(warning);
+        sanitize(warning);
     }
     stored.held_ports.truncate(HELD_PORTS);
     stored.tunnel_keys.truncate(TUNNEL_KEYS);
@@ -79,24 +86,33 @@ fn findings(found: &mut HostFindings) {
     found.routes.retain(|it| it.is_valid());
     found.routes.truncate(swarm_model::host_routes::MAX);
     for report in &mut found.ingress {
-        shorten(&mut report.rival);
-        shorten(&mut report.hook_error);
+        sanitize(&mut report.rival);
+        sanitize(&mut report.hook_error);
     }
     for denial in &mut found.denials {
-        shorten(&mut denial.source);
-        shorten(&mut denial.destination);
+        sanitize(&mut denial.source);
+        sanitize(&mut denial.destination);
     }
     for disk in &mut found.disks {
-        shorten(&mut disk.path);
-        shorten(&mut disk.consumer);
+        sanitize(&mut disk.path);
+        sanitize(&mut disk.consumer);
     }
     found.unwritable.truncate(HostFindings::MAX);
     for disk in &mut found.unwritable {
-        shorten(&mut disk.path);
-        shorten(&mut disk.error);
+        sanitize(&mut disk.path);
+        sanitize(&mut disk.error);
     }
-    shorten(&mut found.containerd_error);
-    shorten(&mut found.start_error);
+    sanitize(&mut found.containerd_error);
+    sanitize(&mut found.start_error);
+}
+
+/// A name is a cell of a table, and part of the commands that `status` advises.
+fn name(text: &mut String) {
+    truncate(text, NAME);
+    *text = text.replace(
+        |it: char| it.is_control() || ";&|$`<>'\"\\".contains(it),
+        "_",
+    );
 }
 
 /// Shortens a text to at most this many bytes.
@@ -156,5 +172,28 @@ mod tests {
         host.engine_labels = [("label".into(), "x".repeat(1 << 20))].into();
         let refused = description(&host).unwrap_err();
         assert!(refused.message.contains("too many labels"), "{refused}");
+    }
+
+    #[test]
+    fn reported_texts_reach_no_terminal_and_no_shell() {
+        let long = "h".repeat(1000);
+        for (given, stored) in [
+            ("db-1.example.com", "db-1.example.com"),
+            ("büro_2", "büro_2"),
+            ("a\u{1b}[2J\nb", "a_[2J_b"),
+            ("a;$(id)", "a__(id)"),
+            (long.as_str(), &long[..NAME]),
+        ] {
+            let host = NodeDescription {
+                hostname: given.into(),
+                ..NodeDescription::default()
+            };
+            assert_eq!(description(&host).unwrap().hostname, stored);
+        }
+        let failed = TaskStatus {
+            err: "one\n\ttwo\u{1b}[2J".into(),
+            ..TaskStatus::default()
+        };
+        assert_eq!(status(&Task::default(), failed).err, "one\n\ttwo [2J");
     }
 }

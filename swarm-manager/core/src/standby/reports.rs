@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use swarm_model::{
     id::NodeId,
-    limits::{highest_plausible_epoch, shorten},
+    limits::{highest_plausible_epoch, sanitize},
     store::{Draft, size_of},
     types::{CycleFault, Volume},
     volumes::{VolumeFact, VolumeReport},
@@ -67,7 +67,7 @@ pub(super) fn end_cycle(
         }
         edit(draft, name, |it| {
             (it.ended, it.error) = (cycle, error.into());
-            shorten(&mut it.error);
+            sanitize(&mut it.error);
             it.is_forced &= it.is_requested;
             it.looks_wiped = fault == CycleFault::SourceWiped;
             it.full_nodes.retain(|id| *id != it.node);

@@ -5,7 +5,7 @@ use alloc::format;
 
 use swarm_model::{
     id::NodeId,
-    limits::shorten,
+    limits::sanitize,
     store::{Draft, size_of},
     types::{MovePhase, SearchReply, Volume, VolumeData, VolumeMove, VolumePolicy},
     volumes::{VolumeFact, VolumeReport, live_tasks},
@@ -149,7 +149,7 @@ fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &Volum
         VolumeFact::Synced => moving.is_done |= is_target && phase == MovePhase::Final,
         VolumeFact::Failed(reason) if is_source || is_target => {
             moving.error = format!("{host}: {reason}");
-            shorten(&mut moving.error);
+            sanitize(&mut moving.error);
         }
         VolumeFact::Absent | VolumeFact::Removed | VolumeFact::Shared | VolumeFact::Blocked
             if is_source =>
