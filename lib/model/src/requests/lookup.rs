@@ -5,6 +5,7 @@ use alloc::{format, vec::Vec};
 
 use crate::error::{Code, ControlError, Reason};
 use crate::{
+    id::SHORT_ID_LEN,
     store::Store,
     types::{FileKind, Network, Node, Service, StoredFile, Task},
 };
@@ -102,8 +103,11 @@ pub fn find_file<'a>(
 /// "self".
 pub fn find_node<'a>(store: &'a Store, given: &str) -> Result<&'a Node, ControlError> {
     let nodes: Vec<&Node> = store.nodes().collect();
+    // A worker chooses its hostname, and must not get the commands for another node's short ID.
+    let is_id =
+        given.len() >= SHORT_ID_LEN && nodes.iter().any(|it| it.id.as_str().starts_with(given));
     let named = |node: &Node| {
-        let hostname = node.description.as_ref();
+        let hostname = node.description.as_ref().filter(|_| !is_id);
         node.spec.annotations.name == given
             || hostname.is_some_and(|description| description.hostname == given)
     };

@@ -64,3 +64,18 @@ fn tasks_of_the_old_specification_are_not_up_to_date() {
     cluster.commit(write);
     assert_eq!(current(&cluster), 0);
 }
+
+#[test]
+fn a_hostname_does_not_capture_the_short_id_of_another_node() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    for (hostname, found) in [
+        ("n10000000000", "n1"),
+        ("n10", "n2"),
+        ("a-long-hostname", "n2"),
+    ] {
+        cluster.edit_node("n2", |it| {
+            it.description.as_mut().unwrap().hostname = hostname.into();
+        });
+        assert_eq!(find_node(&cluster.store, hostname).unwrap().id, id(found));
+    }
+}
