@@ -12,6 +12,7 @@
 //! refused is decided again.
 
 mod attach;
+mod claims;
 mod duplicates;
 mod reports;
 mod retired_files;

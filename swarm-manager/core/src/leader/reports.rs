@@ -8,17 +8,17 @@ use core::{net::IpAddr, time::Duration};
 
 use swarm_model::{
     assignments::AttachRequest,
-    error::{Code, ControlError},
+    error::ControlError,
     feature_level,
     id::{NodeId, TaskId},
     store::{Draft, Store, Transaction},
     time::Timestamp,
-    types::{Announcements, Node, NodeDescription, NodeState, TaskStatus},
+    types::{Announcements, Node, NodeDescription, TaskStatus},
     volumes::VolumeReport,
 };
 
 use super::{
-    Leader, Left, Machine, Opening, SessionId, attach, duplicates, report_limits, session,
+    Leader, Left, Machine, Opening, SessionId, attach, claims, duplicates, report_limits, session,
 };
 use crate::{scheduler, volumes};
 
@@ -170,9 +170,9 @@ impl Leader {
                 if sessions.contains_key(node) && machine.differs_from(stored) {
                     return Err(duplicates::undecided(stored));
                 }
-                let description = storable(draft, description)?;
-                check_family(draft, node, *data_path_addr)?;
                 let ready = session::registered(stored, *addr, *data_path_addr, draft.now());
+                let description = storable(draft, &ready, description)?;
+                claims::check_family(draft, stored, *data_path_addr)?;
                 draft.put_node(described(&ready, description));
                 let opening = Opening {
                     session: session.clone(),
@@ -190,7 +190,7 @@ impl Leader {
                 // A registration overtakes the reports from before a reboot.
                 let machine = Machine::new(description, None);
                 if let Some(stored) = stored.filter(|it| !machine.differs_from(it)) {
-                    let described = described(stored, storable(draft, description)?);
+                    let described = described(stored, storable(draft, stored, description)?);
                     draft.put_node(described);
                 }
             }
@@ -211,28 +211,17 @@ impl Leader {
 }
 
 /// The description as all managers can store it.
-fn storable(draft: &Draft<'_>, given: &NodeDescription) -> Result<NodeDescription, ControlError> {
+fn storable(
+    draft: &Draft<'_>,
+    node: &Node,
+    given: &NodeDescription,
+) -> Result<NodeDescription, ControlError> {
     let mut stored = report_limits::description(given)?;
+    (stored.tunnel_keys).retain(|key| !claims::is_foreign_key(draft, node, key));
     if (draft.cluster()).is_some_and(|it| it.feature_level < feature_level::ANNOUNCEMENTS) {
         stored.announcements = Announcements::default();
     }
     Ok(stored)
-}
-
-/// Refuses a node whose data path has another IP family than that of the nodes that are up.
-fn check_family(draft: &Draft<'_>, node: &NodeId, own: Option<IpAddr>) -> Result<(), ControlError> {
-    let mut others = draft
-        .nodes()
-        .filter(|it| it.id != *node && it.status.state == NodeState::Ready);
-    match own.zip(others.find_map(|it| it.status.data_path_addr)) {
-        Some((own, other)) if own.is_ipv4() != other.is_ipv4() => {
-            let text = alloc::format!(
-                "the data path address {own} cannot reach {other} of another node: name one of that IP family with --data-path-addr"
-            );
-            Err(ControlError::new(Code::FailedPrecondition, text))
-        }
-        Some(_) | None => Ok(()),
-    }
 }
 
 fn described(node: &Node, description: NodeDescription) -> Node {
