@@ -14,6 +14,7 @@ use flate2::read::MultiGzDecoder;
 use futures::{StreamExt as _, stream};
 use swarm_agent_engine_api::{FileStream, HostError};
 use swarm_api::{HttpError, build::request::BuildRequest, dockerignore::Ignore};
+use swarm_executor_base::sys::tar_reader::TarReader;
 use tokio::{io::AsyncWriteExt as _, task::spawn_blocking};
 
 use crate::{daemon::config::make_private_dir, node::failed, session::CHUNK_BYTES};
@@ -93,10 +94,10 @@ fn files(mut file: &File, dockerfile: Option<&str>) -> io::Result<Files> {
     file.seek(SeekFrom::Start(0))?;
     let rules = match (format(file)?, dockerfile) {
         (Format::Text, _) => return Ok(Files::Dockerfile),
-        (Format::Tar, Some(_)) => ignore_file(tar::Archive::new(file).entries_with_seek()?)?,
+        (Format::Tar, Some(_)) => ignore_file(TarReader::seeking(file))?,
         (Format::Gzip, Some(_)) => {
             let plain = MultiGzDecoder::new(BufReader::new(file));
-            ignore_file(tar::Archive::new(plain).entries()?)?
+            ignore_file(TarReader::new(plain))?
         }
         (Format::OtherCompression, _) | (_, None) => String::new(),
     };
@@ -123,8 +124,8 @@ fn format(file: &File) -> io::Result<Format> {
 }
 
 /// The text of an archive's `.dockerignore`; empty if it has none.
-fn ignore_file<R: Read>(entries: tar::Entries<'_, R>) -> io::Result<String> {
-    for entry in entries {
+fn ignore_file(mut archive: TarReader<impl Read>) -> io::Result<String> {
+    for entry in archive.entries()? {
         let entry = entry?;
         if relative(&entry.path()?) == IGNORE_FILE {
             let mut text = Vec::new();
@@ -189,5 +190,17 @@ mod tests {
         assert_eq!(files_of(&gzip, named).unwrap(), hiding(&["a/Dockerfile"]));
         files_of(&gzip[..30], named).unwrap_err();
         assert_eq!(files_of(b"FROM a\n", named).unwrap(), Files::Dockerfile);
+    }
+
+    #[test]
+    fn a_context_with_an_oversized_tar_header_is_refused() {
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(tar::EntryType::GNULongName);
+        header.set_size(5 << 20);
+        header.set_cksum();
+        let mut content = header.as_bytes().to_vec();
+        content.resize(6 << 20, b'a');
+        let error = files_of(&content, Some("Dockerfile")).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidInput, "{error}");
     }
 }

@@ -76,16 +76,19 @@ impl Attributes {
         if !fs::symlink_metadata(path)?.is_symlink() {
             fs::set_permissions(path, Permissions::from_mode(self.mode))?;
         }
-        self.apply_times(path)
+        apply_times(path, &self.times())
     }
 
-    pub(super) fn apply_times(&self, path: &Path) -> io::Result<()> {
-        let times = Timestamps {
+    pub(super) fn times(&self) -> Timestamps {
+        Timestamps {
             last_access: self.accessed.unwrap_or(self.modified).max(self.modified),
             last_modification: self.modified,
-        };
-        Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+        }
     }
+}
+
+pub(super) fn apply_times(path: &Path, times: &Timestamps) -> io::Result<()> {
+    Ok(utimensat(CWD, path, times, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 /// Seconds with an optional fraction. `None` for a time before 1970.

@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use swarm_executor_base::sys::decompress::decompressed;
+use swarm_executor_base::sys::tar_reader::TarReader;
 
 use super::enter;
 use super::pack::{Mounts, pack};
@@ -50,7 +51,7 @@ fn open(archive: &Path) -> io::Result<Box<dyn Read>> {
 /// Removes what the layer's markers hide, and returns the markers.
 fn remove_hidden(layer: impl Read) -> io::Result<Vec<PathBuf>> {
     let mut markers = Vec::new();
-    for entry in tar::Archive::new(layer).entries()? {
+    for entry in TarReader::new(layer).entries()? {
         let path = Path::new("/").join(entry?.path()?);
         let name = path.file_name().and_then(|name| name.to_str());
         if name == Some(OPAQUE) {

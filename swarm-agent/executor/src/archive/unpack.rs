@@ -7,9 +7,10 @@ use std::path::{Component, Path, PathBuf};
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use swarm_executor_base::sys::mounts::is_mount_root;
-use tar::{Archive, Entry, Header};
+use swarm_executor_base::sys::tar_reader::TarReader;
+use tar::{Entry, Header};
 
-use super::attributes::Attributes;
+use super::attributes::{Attributes, apply_times};
 
 /// `owner` replaces the user and the group of every entry.
 pub(super) fn unpack(
@@ -21,8 +22,7 @@ pub(super) fn unpack(
     if !directory.is_dir() {
         return Err(NotADirectory.into());
     }
-    let mut archive = Archive::new(archive);
-    archive.set_preserve_mtime(false);
+    let mut archive = TarReader::new(archive);
     let mut directories = Vec::new();
     for entry in archive.entries()? {
         let mut entry = entry?;
@@ -35,12 +35,12 @@ pub(super) fn unpack(
         extract(&mut entry, directory, &path)?;
         attributes.apply(&path)?;
         if entry.header().entry_type().is_dir() {
-            directories.push((path, attributes));
+            directories.push((path, attributes.times()));
         }
     }
     // Last, because each new file changes the time of its directory.
-    for (path, attributes) in directories {
-        match attributes.apply_times(&path) {
+    for (path, times) in directories {
+        match apply_times(&path, &times) {
             // A later entry has replaced a directory above it.
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => {}
             applied => applied?,

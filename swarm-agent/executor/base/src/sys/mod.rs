@@ -1,5 +1,5 @@
 //! Helpers without knowledge of containers: directory trees, blocking calls, decompression, locks,
-//! mounts, this binary, the clock and random names.
+//! mounts, tar archives, this binary, the clock and random names.
 
 pub mod blocking;
 pub mod damaged_file;
@@ -12,4 +12,5 @@ pub mod mounts;
 pub mod mutex;
 pub mod own_binary;
 pub mod random;
+pub mod tar_reader;
 pub mod time;

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use swarm_agent_images::image::archive::{File, Files, normalise};
 use swarm_executor_base::sys::decompress::{Compression, decompressed};
 use swarm_executor_base::sys::random::random_hex;
+use swarm_executor_base::sys::tar_reader::TarReader;
 use tokio::sync::mpsc;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use tonic::Code;
@@ -140,7 +141,7 @@ fn send(sink: &Sink, piece: Piece) -> io::Result<()> {
 
 fn send_entries(input: &mut dyn Read, sink: &Sink) -> io::Result<()> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let mut archive = tar::Archive::new(input);
+    let mut archive = TarReader::new(input);
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = normalise(&text(&entry.path_bytes())).map_err(io::Error::other)?;
