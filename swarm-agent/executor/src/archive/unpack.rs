@@ -7,8 +7,9 @@ use std::path::{Component, Path, PathBuf};
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use swarm_executor_base::sys::mounts::is_mount_root;
+use swarm_executor_base::sys::random::random;
 use swarm_executor_base::sys::tar_reader::TarReader;
-use tar::{Entry, Header};
+use tar::{Entry, EntryType, Header};
 
 use super::attributes::{Attributes, apply_times};
 
@@ -22,19 +23,31 @@ pub(super) fn unpack(
     if !directory.is_dir() {
         return Err(NotADirectory.into());
     }
+    let directory = &directory.canonicalize()?;
     let mut archive = TarReader::new(archive);
     let mut directories = Vec::new();
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = destination(directory, &entry.path()?)?;
-        if path == directory || entry.header().entry_type().is_pax_global_extensions() {
+        let kind = entry.header().entry_type();
+        if path == *directory || is_extension(kind) {
             continue;
         }
         let attributes = Attributes::of(&mut entry, owner)?;
-        make_room(&path, entry.header(), keep_directories)?;
-        extract(&mut entry, directory, &path)?;
+        // Whatever can refuse the entry comes before the removal of what it replaces.
+        check_inside(directory, &path)?;
+        let target = link_target(&entry)?;
+        let clear = || make_room(&path, entry.header(), keep_directories);
+        if let Some(target) = target.filter(|_| kind.is_hard_link()) {
+            let source = destination(directory, &target)?;
+            check_inside(directory, &source)?;
+            hard_link(&source, &path, clear)?;
+        } else {
+            clear()?;
+            extract(&mut entry, directory, &path)?;
+        }
         attributes.apply(&path)?;
-        if entry.header().entry_type().is_dir() {
+        if kind.is_dir() {
             directories.push((path, attributes.times()));
         }
     }
@@ -47,6 +60,14 @@ pub(super) fn unpack(
         }
     }
     Ok(())
+}
+
+/// Whether an entry describes other entries, and is no file.
+fn is_extension(kind: EntryType) -> bool {
+    kind.is_pax_global_extensions()
+        || kind.is_pax_local_extensions()
+        || kind.is_gnu_longname()
+        || kind.is_gnu_longlink()
 }
 
 /// Where an entry goes. A slash at the start of its name is ignored.
@@ -62,6 +83,54 @@ fn destination(directory: &Path, name: &Path) -> io::Result<PathBuf> {
         .components()
         .filter(|part| matches!(part, Component::Normal(_)));
     Ok(directory.components().chain(parts).collect())
+}
+
+/// Fails if a link above `path` leads out of `directory`, which must be canonical.
+fn check_inside(directory: &Path, path: &Path) -> io::Result<()> {
+    let mut above = path.ancestors().skip(1);
+    let existing = above.find(|parent| parent.symlink_metadata().is_ok());
+    let parent = existing.unwrap_or(directory).canonicalize()?;
+    if parent.starts_with(directory) {
+        return Ok(());
+    }
+    let text = format!(
+        "cannot unpack \"{}\": a symbolic link leads out of \"{}\"; copy into \"{}\" instead",
+        path.display(),
+        directory.display(),
+        parent.display()
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidInput, text))
+}
+
+/// `None` for an entry that is no link.
+fn link_target(entry: &Entry<'_, impl Read>) -> io::Result<Option<PathBuf>> {
+    let kind = entry.header().entry_type();
+    if !kind.is_hard_link() && !kind.is_symlink() {
+        return Ok(None);
+    }
+    let target = entry.link_name()?.unwrap_or_default();
+    if target.as_os_str().is_empty() {
+        let text = format!("the link \"{}\" has no target", entry.path()?.display());
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+    }
+    Ok(Some(target.into_owned()))
+}
+
+/// Links under a temporary name before it calls `clear`, because the source may be missing, on
+/// another mount, or the very file that is replaced.
+fn hard_link(source: &Path, path: &Path, clear: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let temporary = path.with_file_name(format!(".link-{:x}", u64::from_ne_bytes(random()?)));
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    fs::hard_link(source, &temporary).map_err(|error| {
+        let (path, source) = (path.display(), source.display());
+        let text = format!("cannot link \"{path}\" to \"{source}\": {error}");
+        io::Error::new(error.kind(), text)
+    })?;
+    let replaced = clear().and_then(|()| fs::rename(&temporary, path));
+    if replaced.is_err() {
+        fs::remove_file(&temporary)?;
+    }
+    replaced
 }
 
 /// Removes what is at the place of an entry. Two directories are merged.
@@ -137,9 +206,7 @@ fn special_kind(header: &Header) -> Option<SFlag> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-
-    use tar::EntryType;
+    use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, symlink};
 
     use super::*;
     use crate::archive::pack::{Mounts, pack};
@@ -227,6 +294,55 @@ mod tests {
         let outside = archive(&[("../x", EntryType::Regular)]);
         assert_eq!(kind(directory, outside), io::ErrorKind::InvalidInput);
         assert_eq!(kind(&directory.join("f"), archive(&[])), NotADirectory);
+    }
+
+    fn link(name: &str, kind: EntryType, target: &str) -> Vec<u8> {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_link_name_literal(target).unwrap();
+        header.set_mode(0o640);
+        header.set_size(0);
+        let mut builder = tar::Builder::new(Vec::new());
+        builder.append_data(&mut header, name, io::empty()).unwrap();
+        builder.into_inner().unwrap()
+    }
+
+    #[test]
+    fn a_refused_entry_leaves_the_file_that_it_was_to_replace() {
+        let top = tempfile::tempdir().unwrap();
+        let [app, data] = ["app", "data"].map(|name| top.path().join(name));
+        for directory in [&app, &data] {
+            fs::create_dir(directory).unwrap();
+            fs::write(directory.join("file"), "old").unwrap();
+        }
+        symlink(&data, app.join("conf")).unwrap();
+        for refused in [
+            archive(&[("conf/file", EntryType::Regular)]),
+            archive(&[("conf/new/file", EntryType::Regular)]),
+            link("file", EntryType::Link, "missing"),
+            link("file", EntryType::Link, "conf/file"),
+            link("file", EntryType::Link, "../data/file"),
+            link("file", EntryType::Symlink, ""),
+        ] {
+            into(&app, refused, false).unwrap_err();
+            for (directory, count) in [(&app, 2), (&data, 1)] {
+                assert_eq!(fs::read(directory.join("file")).unwrap(), b"old");
+                assert_eq!(fs::read_dir(directory).unwrap().count(), count);
+            }
+        }
+    }
+
+    #[test]
+    fn a_hard_link_may_name_itself_or_an_absolute_path_in_the_archive() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
+        fs::write(directory.join("file"), "old").unwrap();
+        fs::write(directory.join("other"), "replaced").unwrap();
+        for (name, target) in [("file", "file"), ("other", "/file"), ("new/one", "./file")] {
+            into(directory, link(name, EntryType::Link, target), true).unwrap();
+            assert_eq!(fs::read(directory.join(name)).unwrap(), b"old");
+        }
+        assert_eq!(directory.join("file").metadata().unwrap().nlink(), 3);
     }
 
     /// Version 2 of `security.capability`, with `CAP_NET_RAW`.
