@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde_json::Value;
 use swarm_executor_base::PullFailure;
 use swarm_model::image_reference::ImageReference;
 
@@ -64,6 +65,29 @@ struct Document {
     config: Option<Descriptor>,
     layers: Option<Vec<Descriptor>>,
     manifests: Option<Vec<Descriptor>>,
+    #[serde(flatten)]
+    other: BTreeMap<String, Value>,
+}
+
+impl Document {
+    /// Whether containerd, BuildKit or a registry could read it as another kind of document than we
+    /// do, under the same digest (CVE-2021-41190).
+    fn is_ambiguous(&self) -> bool {
+        let has_layers = self.layers.as_ref().is_some_and(|all| !all.is_empty());
+        let has_entries = self.manifests.is_some();
+        let contradicts = |stated: &str| {
+            !stated.is_empty()
+                && (!MEDIA_TYPES.contains(&stated) || is_index(stated) != has_entries)
+        };
+        // Go matches keys by Unicode case folding. `fsLayers` is of schema 1.
+        let is_decisive = |key: &String| {
+            let folded = key.to_uppercase();
+            ["MEDIATYPE", "CONFIG", "LAYERS", "MANIFESTS", "FSLAYERS"].contains(&folded.as_str())
+        };
+        (has_entries && (has_layers || self.config.is_some()))
+            || self.media_type.as_deref().is_some_and(contradicts)
+            || self.other.keys().any(is_decisive)
+    }
 }
 
 impl Descriptor {
@@ -109,6 +133,11 @@ impl Manifest {
             let reason = "Docker's schema 1 is not supported; push the image with a current client";
             return Err(malformed(reason));
         }
+        if document.is_ambiguous() {
+            return Err(malformed(
+                "it is ambiguous: its fields and media type disagree",
+            ));
+        }
         let layers = document.layers.unwrap_or_default();
         let entries = document.manifests.iter().flatten();
         let mut all = entries.chain(&layers).chain(&document.config);
@@ -123,8 +152,9 @@ impl Manifest {
             (None, Some(entries)) => (OCI_INDEX, Content::Index(entries)),
             _ => return Err(malformed("it is neither an image nor an index")),
         };
+        let stated = document.media_type.filter(|stated| !stated.is_empty());
         Ok(Self {
-            media_type: document.media_type.unwrap_or_else(|| media_type.to_owned()),
+            media_type: stated.unwrap_or_else(|| media_type.to_owned()),
             digest: sha256_digest(&bytes),
             bytes,
             content,
@@ -158,6 +188,8 @@ pub fn verify(what: &'static str, bytes: &[u8], expected: &str) -> Result<(), Pu
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -174,6 +206,37 @@ mod tests {
             let parsed = Manifest::parse(text.into());
             let found = parsed.map_or_else(|error| error.to_string(), |found| found.media_type);
             assert!(found.contains(expected), "{text}: {found}");
+        }
+    }
+
+    #[test]
+    fn a_document_that_can_be_read_as_an_image_and_as_an_index_is_refused() {
+        let blob = json!({"digest": "sha256:a"});
+        let parse = |document: &Value| Manifest::parse(document.to_string().into_bytes());
+        for document in [
+            json!({"config": blob, "manifests": [blob]}),
+            json!({"layers": [blob], "manifests": [blob]}),
+            json!({"mediaType": OCI_INDEX, "config": blob}),
+            json!({"mediaType": DOCKER_INDEX, "config": blob}),
+            json!({"mediaType": OCI_MANIFEST, "manifests": [blob]}),
+            json!({"mediaType": "text/plain", "config": blob}),
+            json!({"config": blob, "Manifests": [blob]}),
+            json!({"config": blob, "fsLayers": [blob]}),
+        ] {
+            let error = parse(&document).unwrap_err().to_string();
+            assert!(error.contains("ambiguous"), "{document}: {error}");
+        }
+        for (document, expected) in [
+            (
+                json!({"mediaType": DOCKER_INDEX, "manifests": [blob], "layers": []}),
+                DOCKER_INDEX,
+            ),
+            (
+                json!({"mediaType": "", "config": blob, "annotations": {}}),
+                OCI_MANIFEST,
+            ),
+        ] {
+            assert_eq!(parse(&document).unwrap().media_type, expected);
         }
     }
 }
