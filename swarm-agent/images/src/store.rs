@@ -24,9 +24,9 @@ pub trait BlobSource: Send + Sync {
 /// empty for this machine's.
 #[async_trait]
 pub trait ImageStore: Send + Sync {
-    /// Pulls an image. An image named by digest or ID that is in the local store needs no registry.
-    /// Otherwise the registry is asked; if it cannot provide the image, one of the same name in the
-    /// local store is used.
+    /// Pulls an image. An ID needs no registry, nor does a digest that the local store has in the
+    /// named repository. Otherwise the registry is asked; if it cannot provide the image, one of
+    /// the same name in the local store is used.
     async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error>;
     /// Like [`ImageStore::pull`], for a user who asked for the pull itself: an image in the local
     /// store neither makes up for a failure nor shortens the wait for the registry.

@@ -80,6 +80,27 @@ async fn a_private_image_is_pulled_with_a_password_or_a_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_digest_that_is_here_from_another_repository_needs_the_consent_of_the_named_one() {
+    let world = World::new().await;
+    let executor = connect(&world, registries()).await;
+    let here = pulled(&executor, &world.image("app:exit7")).await;
+    let front = Front::start(&world.registry, None).await;
+    demand_password(&front);
+    let image = front.image(&format!("app@{}", here.manifest_digest));
+    let error = refused(&executor, &image).await;
+    assert!(error.contains("pull access denied"), "{error}");
+    executor.find_image(&image).await.unwrap_err();
+    let auth = Some(password("secret"));
+    let private = PullRequest { image, auth };
+    let outcome = within(executor.pull(&private)).await.unwrap();
+    assert!(matches!(outcome, PullOutcome::Pulled(_)), "{outcome:?}");
+    assert!(front.seen("/blobs/").is_empty());
+    front.script(|_| Action::Close);
+    let outcome = within(executor.pull(&private)).await.unwrap();
+    assert!(matches!(outcome, PullOutcome::Present(_)), "{outcome:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_has_the_reason_of_the_registry() {
     let world = World::new().await;
     let executor = connect(&world, registries()).await;

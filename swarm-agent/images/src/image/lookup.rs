@@ -16,15 +16,26 @@ fn hex_digits(text: &str) -> Option<&str> {
     (!digits.is_empty() && digits.bytes().all(is_hex)).then_some(digits)
 }
 
+/// Whether the image called `name` is of the repository in `reference`. An untagged image, whose
+/// name is empty, is of any.
+pub fn is_in_repository(name: &str, reference: &ImageReference) -> bool {
+    let is_same =
+        |own: ImageReference| own.domain() == reference.domain() && own.path() == reference.path();
+    name.is_empty() || ImageReference::parse(name).is_ok_and(is_same)
+}
+
 /// The position of the image that has the digest in `reference`, or of the only one whose ID begins
-/// with `reference`.
+/// with `reference`. A pulled image is not found under the name of another repository.
 pub fn by_digest(images: &[&Image], reference: &str) -> Option<usize> {
-    let pinned = || Some(ImageReference::parse(reference).ok()?.digest()?.to_owned());
-    if let Some(digest) = whole_id(reference).or_else(pinned) {
+    if let Some(id) = whole_id(reference) {
+        return images.iter().position(|image| has_digest(image, &id));
+    }
+    if let Ok(name) = ImageReference::parse(reference)
+        && let Some(digest) = name.digest()
+    {
         return images.iter().position(|image| {
-            image.config_digest == digest
-                || image.manifest_digest == digest
-                || image.stored_digests.contains(&digest)
+            has_digest(image, digest)
+                && (!image.pullable || is_in_repository(&image.reference, &name))
         });
     }
     let prefix = format!("sha256:{}", hex_digits(reference)?);
@@ -33,6 +44,12 @@ pub fn by_digest(images: &[&Image], reference: &str) -> Option<usize> {
     let is_same = |image: &Image| image.config_digest == images[first].config_digest;
     let mut matches = images.iter().copied().filter(begins);
     matches.all(is_same).then_some(first)
+}
+
+fn has_digest(image: &Image, digest: &str) -> bool {
+    image.config_digest == digest
+        || image.manifest_digest == digest
+        || image.stored_digests.iter().any(|stored| stored == digest)
 }
 
 #[cfg(test)]
@@ -63,6 +80,32 @@ mod tests {
         ] {
             let found = by_digest(&[&one, &one, &other], &reference);
             assert_eq!(found, expected, "{reference}");
+        }
+    }
+
+    #[test]
+    fn a_pulled_image_is_not_found_by_its_digest_in_another_repository() {
+        let digest = format!("sha256:{:0<64}", "a");
+        for (stored, pullable, wanted, expected) in [
+            ("docker.io/library/app:1", true, "app:2", Some(0)),
+            ("docker.io/library/app:1", true, "other", None),
+            (
+                "docker.io/library/app:1",
+                true,
+                "example.org/library/app",
+                None,
+            ),
+            ("docker.io/library/app:1", false, "other", Some(0)),
+            ("", true, "other", Some(0)),
+        ] {
+            let image = Image {
+                reference: stored.to_owned(),
+                manifest_digest: digest.clone(),
+                pullable,
+                ..Image::default()
+            };
+            let found = by_digest(&[&image], &format!("{wanted}@{digest}"));
+            assert_eq!(found, expected, "{stored} as {wanted}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! stays, untagged.
 
 use containerd_client::services::v1::Image as StoredImage;
-use swarm_agent_images::image::lookup::whole_id;
+use swarm_agent_images::image::lookup::{is_in_repository, whole_id};
 
 use super::lease::Lease;
 use super::records::{
@@ -12,6 +12,15 @@ use super::records::{
 use super::store::{LocalImage, if_readable, missing};
 use crate::containerd::Engine;
 use crate::{Error, Image, ImageReference};
+
+/// The local images that may stand in for a digest.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Those of the named repository, and untagged ones.
+    Repository,
+    /// All, because the registry has confirmed that the repository has the digest.
+    Node,
+}
 
 impl Engine {
     pub(crate) async fn tag(&self, reference: &str, name: &ImageReference) -> Result<Image, Error> {
@@ -73,19 +82,24 @@ impl Engine {
         self.save_record(old).await
     }
 
-    /// The record under which `reference` would name the image with a digest, if that is here under
-    /// any name. What an index means depends on the `platform`.
+    /// The record under which `reference` would name the image with a digest, if that is here within
+    /// `scope`. What an index means depends on the `platform`.
     pub(super) async fn with_digest(
         &self,
         reference: &ImageReference,
         digest: &str,
         platform: &str,
+        scope: Scope,
     ) -> Result<Option<LocalImage>, Error> {
         let filters = vec![
             format!("target.digest=={digest}"),
             format!("labels.\"{INDEX_LABEL}\"=={digest}"),
         ];
         for mut stored in self.stored_images(filters).await? {
+            let is_own = is_dangling(&stored.name) || is_in_repository(&stored.name, reference);
+            if scope == Scope::Repository && !is_own {
+                continue;
+            }
             stored.name = store_name(reference);
             if target(&stored) == digest {
                 stored.labels.remove(INDEX_LABEL);

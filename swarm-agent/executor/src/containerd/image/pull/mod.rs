@@ -1,6 +1,6 @@
-//! Decides where an image comes from. As on a Docker node, a digest that is present is used without
-//! a request. A tag is resolved in the registry, because tags move. If that fails, a task starts
-//! from the node's copy, and the outcome says so.
+//! Decides where an image comes from. As on a Docker node, a digest that is present under its
+//! repository's name is used without a request. A tag is resolved in the registry, because tags
+//! move. If that fails, a task starts from the node's copy, and the outcome says so.
 //!
 //! A slow registry gets the full timeout. The short one applies only while it is known to be down.
 
@@ -21,6 +21,7 @@ use swarm_agent_images::registry::{Manifest, Repository, Search, credentials_aft
 
 use self::source::Source;
 use super::lease::Lease;
+use super::names::Scope;
 use super::records::{
     INDEX_LABEL, ORIGIN_LABEL, PLATFORM_LABEL, PULLED, label, new_record, store_name,
 };
@@ -173,7 +174,8 @@ impl Engine {
         let Some(digest) = reference.digest() else {
             return Ok(None);
         };
-        let Some(local) = self.with_digest(reference, digest, platform).await? else {
+        let found = self.with_digest(reference, digest, platform, Scope::Repository);
+        let Some(local) = found.await? else {
             return Ok(None);
         };
         self.name_image(local.stored).await?;
@@ -189,7 +191,8 @@ impl Engine {
     ) -> Result<Option<Image>, Error> {
         let name = store_name(image);
         let _not_removed = self.images.lock(&name).await;
-        let Some(local) = self.with_digest(image, digest, platform).await? else {
+        let found = self.with_digest(image, digest, platform, Scope::Node);
+        let Some(local) = found.await? else {
             return Ok(None);
         };
         let mut record = local.stored;
@@ -208,12 +211,16 @@ impl Engine {
         let repository = Repository::new(&self.config.registries, image, request.auth.as_ref())?;
         let repository = Arc::new(repository);
         self.pulls.observe(&request.image, &repository);
-        let digest = match image.digest() {
-            Some(digest) => Some(digest.to_owned()),
-            None => self.look_up(&repository, image, has_copy).await?,
-        };
+        if let Some(digest) = image.digest() {
+            // The node may have this content from a repository that the client cannot read.
+            let top = repository.manifest(digest).await?;
+            return match self.confirm(image, digest, platform).await? {
+                Some(local) => Ok(local),
+                None => self.download(&repository, image, top, platform).await,
+            };
+        }
         let mut stored = None;
-        if let Some(digest) = &digest {
+        if let Some(digest) = &self.look_up(&repository, image, has_copy).await? {
             if let Some(local) = self.confirm(image, digest, platform).await? {
                 return Ok(local);
             }
