@@ -164,3 +164,28 @@ async fn an_image_of_125_layers_runs() {
 }
 
 const SNAPSHOTS: &str = "root/io.containerd.snapshotter.v1.overlayfs/snapshots";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_layer_is_labelled_only_with_a_diff_id_that_was_verified() {
+    let world = World::new().await;
+    let executor = connect(&world, registries()).await;
+    let change = |root: &Path| std::fs::write(root.join("other"), "other").unwrap();
+    world.push_changed("app:other", &json!({}), change).await;
+    let layer = get(&world, "app/manifests/other").await["layers"][1].clone();
+    let digest = layer["digest"].as_str().unwrap();
+    let listed = || {
+        let all = ctr(&world, "content ls");
+        let line = all.lines().find(|line| line.starts_with(digest));
+        line.unwrap().to_owned()
+    };
+    // It claims the diff IDs of an image that is unpacked already.
+    put_image(&world, "mixed", |manifest, _| {
+        manifest["layers"][1] = layer.clone()
+    })
+    .await;
+    pulled(&executor, &world.image("app:server")).await;
+    pulled(&executor, &world.image("app:mixed")).await;
+    assert!(!listed().contains("uncompressed="), "{}", listed());
+    pulled(&executor, &world.image("app:other")).await;
+    assert!(listed().contains("uncompressed="), "{}", listed());
+}

@@ -12,7 +12,7 @@ use swarm_agent_images::image::chain_ids;
 use swarm_executor_base::sys::blocking::sync_tree;
 use tonic::Code;
 
-use super::content::{Blob, descriptor};
+use super::content::{Blob, UNCOMPRESSED_LABEL, descriptor};
 use super::lease::Lease;
 use super::store::{LocalImage, Selected, unusable};
 use crate::containerd::client::unless_missing;
@@ -113,6 +113,10 @@ impl Engine {
         let applied = applied.map_err(self.api.failed("unpack layer"))?;
         let applied = applied.into_inner().applied.unwrap_or_default();
         if applied.digest == diff_id {
+            // Only now, because containerd and BuildKit trust the label instead of the content.
+            let labels = [(UNCOMPRESSED_LABEL.to_owned(), applied.digest)];
+            let verified = Blob::new(&layer.digest, layer.size, labels.into());
+            self.api.add_labels(&verified).await?;
             // containerd records a layer as complete while its files are only in the page cache,
             // and after a power cut they are empty for good. Early releases of 1.6 and 1.7 ignore
             // `sync_fs`.

@@ -93,16 +93,16 @@ impl Download<'_> {
         image: &Selected,
         record: StoredImage,
     ) -> Result<Image, PullFailure> {
-        let config = image.parse_config();
-        let config = config.map_err(|reason| PullFailure::Malformed {
-            what: "image configuration",
-            reason,
-        })?;
-        let layers = image.blobs.layers.iter().zip(config.diff_ids());
+        // Before the download of layers that could not be unpacked.
+        image
+            .parse_config()
+            .map_err(|reason| PullFailure::Malformed {
+                what: "image configuration",
+                reason,
+            })?;
+        let layers = image.blobs.layers.iter();
         // Boxed here: the compiler cannot see that a borrowing closure's future is Send.
-        let downloads: Vec<_> = layers
-            .map(|(layer, diff_id)| self.layer(layer, diff_id).boxed())
-            .collect();
+        let downloads: Vec<_> = layers.map(|layer| self.layer(layer).boxed()).collect();
         stream::iter(downloads)
             .buffer_unordered(PARALLEL_DOWNLOADS)
             .try_collect::<()>()

@@ -9,14 +9,14 @@ use swarm_agent_images::registry::{Fault, Retry, Session};
 
 use super::download::Download;
 use super::source::Source;
-use crate::containerd::image::content::{Blob, UNCOMPRESSED_LABEL, WriteError};
+use crate::containerd::image::content::{Blob, WriteError};
 use crate::{BlobInfo, BlobStream, PullFailure, PullStep};
 
 /// Bytes of a layer between two reports.
 const REPORT_BYTES: u64 = 1 << 20;
 
 impl Download<'_> {
-    pub(super) async fn layer(&self, layer: &BlobInfo, diff_id: &str) -> Result<(), PullFailure> {
+    pub(super) async fn layer(&self, layer: &BlobInfo) -> Result<(), PullFailure> {
         // Images share layers: two pulls of different images must not fetch the same one.
         let _writing = self.engine.images.lock(&layer.digest).await;
         let report = |step| self.report(&layer.digest, step);
@@ -24,8 +24,7 @@ impl Download<'_> {
             report(PullStep::Present);
             return Ok(());
         }
-        let labels = HashMap::from([(UNCOMPRESSED_LABEL.to_owned(), diff_id.to_owned())]);
-        let blob = Blob::new(&layer.digest, layer.size, labels);
+        let blob = Blob::new(&layer.digest, layer.size, HashMap::new());
         let furthest = AtomicU64::new(0);
         let (blob, furthest) = (&blob, &furthest);
         match self.source {
