@@ -49,3 +49,28 @@ async fn each_start_finds_the_groups_and_the_bind_sources_as_they_are_then() {
     let printed = output(&executor, &container).await;
     assert_eq!(printed["stdout"], "groups: 0\ngroups: 0 66\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_of_another_user_has_the_added_groups_of_its_container() {
+    let world = World::new().await;
+    let executor = world.connect().await;
+    let mut setup = world.setup(&executor, "app:server").await;
+    setup.spec.groups = vec!["777".into()];
+    let container = id("grouped");
+    executor.create(&container, &setup).await.unwrap();
+    executor.start(&container).await.unwrap();
+    wait_for_line(&executor, &container, "ready").await;
+    for (user, expected) in [("web", "44 55 777"), ("7:8", "8 777")] {
+        let command = ExecSpec {
+            command: ["/bin/sh", "-c", "grep Groups /proc/self/status"]
+                .map(str::to_owned)
+                .into(),
+            user: Some(user.into()),
+            ..ExecSpec::default()
+        };
+        let printed = within(executor.exec(&container, &command)).await.unwrap();
+        let printed = String::from_utf8(printed.stdout).unwrap();
+        assert_eq!(printed.trim_end(), format!("Groups:\t{expected}"));
+    }
+    executor.delete(&container, true).await.unwrap();
+}

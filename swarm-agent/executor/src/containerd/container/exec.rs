@@ -308,7 +308,9 @@ impl Engine {
         }
         if let Some(name) = &spec.user {
             let accounts = self.running_root(id).await?.accounts()?;
-            process.set_user(process::user(&user::resolve(&accounts, name, &[])?));
+            // As under Docker, every user gets the container's `--group-add`.
+            let groups = self.record(id).await?.setup.spec.groups;
+            process.set_user(process::user(&user::resolve(&accounts, name, &groups)?));
             // A container of release 0.2.0 whose user is not root has only this set.
             if let Some(mut sets) = process.capabilities().clone() {
                 let bounding = sets.bounding().clone();
