@@ -41,6 +41,7 @@ use swarm_agent_plugin::Plugins;
 use swarm_agent_volumes::VolumeStore;
 use swarm_agent_volumes::plugin::PluginVolumes;
 use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::dir_tree::make_private;
 use swarm_executor_base::sys::keyed_lock::KeyedLock;
 use swarm_executor_base::sys::time;
 use swarm_model::health_check::Health;
@@ -433,6 +434,8 @@ impl Engine {
     async fn new(config: ContainerdConfig) -> Result<Self, Error> {
         let api = Api::connect(&config.socket, &config.namespace).await?;
         api.snapshotter(&config.snapshotter).await?;
+        // Pipes of commands and mounts of images are below it.
+        make_private(&config.run_dir).map_err(Error::file("protect", &config.run_dir))?;
         let own_init = || init::path(&config.state_dir);
         let (volumes, plugins) = (
             VolumeStore::open(&config.state_dir)?,

@@ -179,3 +179,17 @@ async fn a_trial_start_needs_no_image_and_fails_only_with_a_broken_runtime() {
         assert_eq!(executor.list().await.unwrap(), []);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_run_and_state_directories_are_closed_to_the_users_of_the_host() {
+    let world = World::new().await;
+    let config = world.config();
+    let directories = [&config.run_dir, &config.state_dir];
+    for directory in directories {
+        std::fs::create_dir_all(directory).unwrap();
+        std::fs::set_permissions(directory, std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let _executor = world.connect().await;
+    let modes = directories.map(|it| it.metadata().unwrap().permissions().mode() & 0o777);
+    assert_eq!(modes, [0o700; 2]);
+}

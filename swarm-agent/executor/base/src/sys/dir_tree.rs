@@ -1,9 +1,10 @@
-//! Removes, measures and opens directories whose content a container controls.
+//! Protects, removes, measures and opens directories whose content a container controls.
 
 use std::ffi::OsStr;
 use std::fs::{self, DirEntry, File};
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -15,6 +16,12 @@ use crate::sys::random::random_hex;
 /// Directories in directories that are removed where they are. Each level takes two descriptors and
 /// a stack frame.
 const MAX_DEPTH: usize = 32;
+
+/// Makes a directory, or changes an existing one, so that only its owner can enter it.
+pub fn make_private(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o700))
+}
 
 /// Removes a directory with everything in it; succeeds as well if it, or a part of it, is gone
 /// already. Never follows a link, and fails at a mount point: the files there belong to a share or
