@@ -1,9 +1,12 @@
-//! Recognises and removes mounts.
+//! Recognises, protects and removes mounts.
 
-use std::io;
+use std::ffi::CString;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
+use std::{io, ptr};
 
 use nix::errno::Errno;
+use nix::libc;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
@@ -11,6 +14,32 @@ use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 pub fn is_mount_root(path: &Path) -> io::Result<bool> {
     let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())?;
     Ok(found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+/// Makes the mount at `path` and all below it read-only (mount_setattr(2), Linux 5.12).
+pub fn make_tree_read_only(path: &Path) -> io::Result<()> {
+    let path = CString::new(path.as_os_str().as_bytes())?;
+    let attributes = libc::mount_attr {
+        attr_set: libc::MOUNT_ATTR_RDONLY,
+        attr_clr: 0,
+        propagation: 0,
+        userns_fd: 0,
+    };
+    #[expect(unsafe_code, reason = "neither nix nor rustix has this call")]
+    // SAFETY: the kernel only reads the string and the structure, whose size it is given, and both
+    // outlive the call.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            libc::AT_FDCWD,
+            path.as_ptr(),
+            libc::AT_RECURSIVE,
+            ptr::from_ref(&attributes),
+            size_of::<libc::mount_attr>(),
+        )
+    };
+    Errno::result(result)?;
+    Ok(())
 }
 
 /// Unmounts `path`, lazily if it is busy. Succeeds as well if nothing is mounted there.

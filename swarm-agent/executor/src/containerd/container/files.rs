@@ -19,6 +19,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir};
 use oci_spec::runtime::{Mount as OciMount, Spec};
 use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::mounts::make_tree_read_only;
 
 use super::record::runtime_spec;
 use super::rootfs::snapshot_mount;
@@ -169,6 +170,9 @@ impl<'a> Bind<'a> {
         if self.options.contains(&"ro") {
             make_read_only(&target)?;
         }
+        if self.options.contains(&"rro") {
+            make_tree_read_only(&target)?;
+        }
         Ok(())
     }
 }
@@ -189,4 +193,38 @@ fn make_read_only(mount_point: &Path) -> io::Result<()> {
     let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
     let harmless = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     Ok(mount(NONE, mount_point, NONE, flags | harmless, NONE)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_copy_cannot_write_to_a_mount_below_a_recursively_read_only_bind() {
+        let top = tempfile::tempdir().unwrap();
+        let (source, disk) = (top.path().join("source"), top.path().join("source/disk"));
+        fs::create_dir_all(&disk).unwrap();
+        let write_below = |name: &str, options: &[&'static str]| {
+            let destination = top.path().join(name);
+            let bind = Bind {
+                source: File::open(&source).unwrap(),
+                destination: &destination,
+                options: options.to_vec(),
+            };
+            bind.mount().unwrap();
+            fs::write(destination.join("disk/file"), "").map_err(|error| error.kind())
+        };
+        let written = in_own_thread(|| {
+            unshare(CloneFlags::CLONE_NEWNS).unwrap();
+            mount(NONE, "/", NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE).unwrap();
+            mount(Some("tmpfs"), &disk, Some("tmpfs"), MsFlags::empty(), NONE).unwrap();
+            fchdir(File::open("/proc/self/fd").unwrap()).unwrap();
+            [
+                write_below("all", &["rbind", "ro", "rro"]),
+                write_below("top", &["rbind", "ro"]),
+            ]
+        });
+        assert_eq!(written, [Err(io::ErrorKind::ReadOnlyFilesystem), Ok(())]);
+    }
 }
