@@ -34,18 +34,7 @@ pub(super) fn unpack(
             continue;
         }
         let attributes = Attributes::of(&mut entry, owner)?;
-        // Whatever can refuse the entry comes before the removal of what it replaces.
-        check_inside(directory, &path)?;
-        let target = link_target(&entry)?;
-        let clear = || make_room(&path, entry.header(), keep_directories);
-        if let Some(target) = target.filter(|_| kind.is_hard_link()) {
-            let source = destination(directory, &target)?;
-            check_inside(directory, &source)?;
-            hard_link(&source, &path, clear)?;
-        } else {
-            clear()?;
-            extract(&mut entry, directory, &path)?;
-        }
+        place(&mut entry, directory, &path, keep_directories)?;
         attributes.apply(&path)?;
         if kind.is_dir() {
             directories.push((path, attributes.times()));
@@ -60,6 +49,24 @@ pub(super) fn unpack(
         }
     }
     Ok(())
+}
+
+/// Puts an entry at `path`. Its name and target are checked before the removal of what is there.
+fn place(
+    entry: &mut Entry<'_, impl Read>,
+    directory: &Path,
+    path: &Path,
+    keep_directories: bool,
+) -> io::Result<()> {
+    check_inside(directory, path)?;
+    let (header, target) = (entry.header(), link_target(entry)?);
+    if let Some(target) = target.filter(|_| header.entry_type().is_hard_link()) {
+        let source = destination(directory, &target)?;
+        check_inside(directory, &source)?;
+        return hard_link(&source, path, || make_room(path, header, keep_directories));
+    }
+    make_room(path, header, keep_directories)?;
+    extract(entry, directory, path)
 }
 
 /// Whether an entry describes other entries, and is no file.
