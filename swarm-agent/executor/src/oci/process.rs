@@ -369,4 +369,10 @@ mod tests {
         let error = named("files").unwrap_err();
         assert_eq!(error.to_string(), "invalid ulimit type: files");
     }
+
+    #[test]
+    fn no_capability_is_inheritable_or_ambient() {
+        let sets = capability_sets(&ALL_CAPABILITIES);
+        assert_eq!((sets.inheritable(), sets.ambient()), (&None, &None));
+    }
 }

@@ -285,3 +285,44 @@ async fn a_container_has_dockerenv_and_mtab_which_are_in_no_diff_and_no_commit()
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_is_decompressed_by_the_hosts_tool_and_not_the_containers() {
+    let world = World::new().await;
+    let executor = world.connect().await;
+    let (id, setup) = (id("tools"), world.setup(&executor, "app:server").await);
+    executor.create(&id, &setup).await.unwrap();
+    let broken = archive(&[("bin/xz", ""), ("usr/bin/xz", "")]);
+    unpack(&executor, &id, "/", broken).await.unwrap();
+    let plain = world.directory.path().join("plain.tar");
+    std::fs::write(&plain, archive(&[("new", "content")])).unwrap();
+    let mut xz = std::process::Command::new("xz");
+    let compressed = xz.arg("-c").arg(plain).output().unwrap().stdout;
+    unpack(&executor, &id, "/tmp", compressed.into())
+        .await
+        .unwrap();
+    let found = archive_of(&executor, &id, "/tmp/new").await.unwrap();
+    assert_eq!(found["it"], "content");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_in_an_image_does_not_fill_a_volume_from_the_host() {
+    let world = World::new().await;
+    let executor = world.connect().await;
+    let outside = world.directory.path().join("outside");
+    std::fs::create_dir(&outside).unwrap();
+    std::fs::write(outside.join("of-the-host"), "").unwrap();
+    let change = |root: &std::path::Path| {
+        let inside = root.join(outside.strip_prefix("/").unwrap());
+        std::fs::create_dir_all(&inside).unwrap();
+        std::fs::write(inside.join("of-the-image"), "").unwrap();
+        std::os::unix::fs::symlink(&outside, root.join("linked")).unwrap();
+    };
+    world
+        .push_changed("app:linked", &serde_json::json!({}), change)
+        .await;
+    let mut setup = world.setup(&executor, "app:linked").await;
+    setup.spec.mounts = vec![volume("filled", "/linked")];
+    let listed = run_script(&executor, "filled", &setup, "ls /linked/").await;
+    assert_eq!(listed, (0, "of-the-image\n".to_owned()));
+}
