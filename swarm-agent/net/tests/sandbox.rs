@@ -154,6 +154,11 @@ async fn check_inside(namespace: &Netns) {
         (eth0.index, Some(Ipv4Addr::new(10, 0, 1, 1)))
     );
     assert!(task.link_by_name("lo").await.unwrap().unwrap().up);
+    // Otherwise an IPv4-only interface would have a link-local address (CVE-2024-32473).
+    if sysctl::has_ipv6() {
+        let read = || sysctl::read("net.ipv6.conf.eth0.disable_ipv6").unwrap();
+        assert_eq!(namespace.run_in_async(read).await.unwrap(), "1");
+    }
 
     let keys = [
         "net.ipv4.ping_group_range",
