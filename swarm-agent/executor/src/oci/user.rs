@@ -1,6 +1,6 @@
 //! Who a container's process is: `--user` and `--group` resolved against the image's own passwd and
 //! group files, with runc's rules (an unknown number is used as it is, an unknown name is an
-//! error).
+//! error). A number is never a name, or an image with an account `1000` could make that user root.
 
 use swarm_executor_base::UserError;
 
@@ -39,12 +39,17 @@ pub(crate) fn resolve(
         None => (user, None),
     };
     let user_part = if user_part.is_empty() { "0" } else { user_part };
-    let entry = accounts
-        .passwd
-        .lines()
-        .filter_map(passwd_entry)
-        .find(|entry| entry.name == user_part || user_part.parse() == Ok(entry.uid));
-    let (uid, mut gid) = ids(entry.as_ref(), user_part)?;
+    let number = id(user_part)?;
+    let mut entries = accounts.passwd.lines().filter_map(passwd_entry);
+    let entry = entries.find(|it| number.map_or(it.name == user_part, |uid| it.uid == uid));
+    let (uid, mut gid) = match (&entry, number) {
+        (Some(entry), _) => (in_range(entry.uid)?, entry.gid),
+        (None, Some(uid)) => (uid, 0),
+        (None, None) => {
+            let name = user_part.to_owned();
+            return Err(UserError::NoSuchUser { name });
+        }
+    };
     let mut additional_gids = Vec::new();
     match group_part.filter(|group| !group.is_empty()) {
         Some(group) => gid = group_id(accounts, group)?,
@@ -55,6 +60,7 @@ pub(crate) fn resolve(
             }
         }
     }
+    in_range(gid)?;
     for group in groups {
         additional_gids.push(group_id(accounts, group)?);
     }
@@ -69,15 +75,16 @@ pub(crate) fn resolve(
     })
 }
 
-/// User and primary group: the account's, else the number itself with root's group.
-fn ids(entry: Option<&PasswdEntry<'_>>, user: &str) -> Result<(u32, u32), UserError> {
-    match (entry, user.parse::<i64>()) {
-        (Some(entry), _) => Ok((entry.uid, entry.gid)),
-        (None, Ok(number)) => Ok((in_range(number, user)?, 0)),
-        (None, Err(_)) => Err(UserError::NoSuchUser {
-            name: user.to_owned(),
-        }),
+/// The ID that a text is; `None` for a name.
+fn id(text: &str) -> Result<Option<u32>, UserError> {
+    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok(None);
     }
+    let number = text.parse().map_err(|_| UserError::OutOfRange {
+        text: text.to_owned(),
+    });
+    number.and_then(in_range).map(Some)
 }
 
 fn passwd_entry(line: &str) -> Option<PasswdEntry<'_>> {
@@ -97,18 +104,15 @@ fn group_entry(line: &str) -> Option<(&str, u32, &str)> {
 }
 
 fn group_id(accounts: &Accounts, group: &str) -> Result<u32, UserError> {
-    let known = accounts
-        .group
-        .lines()
-        .filter_map(group_entry)
-        .find(|(name, _, _)| *name == group);
-    match (known, group.parse::<i64>()) {
-        (Some((_, gid, _)), _) => Ok(gid),
-        (None, Ok(number)) => in_range(number, group),
-        (None, Err(_)) => Err(UserError::NoSuchGroup {
-            name: group.to_owned(),
-        }),
+    if let Some(gid) = id(group)? {
+        return Ok(gid);
     }
+    let mut entries = accounts.group.lines().filter_map(group_entry);
+    let known = entries.find(|(name, _, _)| *name == group);
+    let (_, gid, _) = known.ok_or_else(|| UserError::NoSuchGroup {
+        name: group.to_owned(),
+    })?;
+    Ok(gid)
 }
 
 fn groups_of<'a>(accounts: &'a Accounts, user: &'a str) -> impl Iterator<Item = u32> + 'a {
@@ -118,13 +122,13 @@ fn groups_of<'a>(accounts: &'a Accounts, user: &'a str) -> impl Iterator<Item = 
         .map(|(_, gid, _)| gid)
 }
 
-fn in_range(number: i64, text: &str) -> Result<u32, UserError> {
-    u32::try_from(number)
-        .ok()
-        .filter(|id| *id <= MAX_ID)
-        .ok_or_else(|| UserError::OutOfRange {
-            text: text.to_owned(),
-        })
+/// To the kernel, an ID of all ones means "unchanged", which would leave the process root.
+fn in_range(id: u32) -> Result<u32, UserError> {
+    if id > MAX_ID {
+        let text = id.to_string();
+        return Err(UserError::OutOfRange { text });
+    }
+    Ok(id)
 }
 
 #[cfg(test)]
@@ -179,5 +183,25 @@ mod tests {
             assert_eq!(resolve(&none, user, &[]).unwrap_err().to_string(), text);
         }
         assert_eq!(resolve(&none, "", &[]).unwrap().uid, 0);
+    }
+
+    #[test]
+    fn a_number_is_an_id_even_where_an_account_has_it_as_its_name() {
+        let huge = "99999999999999999999";
+        let image = Accounts {
+            passwd: format!("1000:x:0:0\n{huge}:x:0:0\n0:x:5:5\nall:x:4294967295:1\n7up:x:8:9\n"),
+            group: format!("1000:x:0:\n{huge}:x:0:\n"),
+        };
+        let ids = |user: &str| {
+            let resolved = resolve(&image, user, &["1000".to_owned()]).ok()?;
+            Some((resolved.uid, resolved.additional_gids))
+        };
+        assert_eq!(ids("1000:1000"), Some((1000, vec![1000])));
+        assert_eq!(ids("1000"), Some((1000, vec![0, 1000])));
+        assert_eq!(ids("0"), Some((0, vec![0, 1000])));
+        assert_eq!(ids("7up"), Some((8, vec![9, 1000])));
+        for refused in [huge, &format!("1:{huge}"), "all"] {
+            assert_eq!(ids(refused), None, "{refused}");
+        }
     }
 }
