@@ -22,6 +22,9 @@ use crate::{EffectiveConfig, Error, Isolation, SIGTERM, Timestamp};
 const EXTENSION: &str = "swarm.container";
 /// containerd refuses a label whose key and value are longer together.
 const MAX_LABEL_BYTES: usize = 4096;
+/// containerd and its plugins act on such labels: they stop and restart containers, start log
+/// binaries on the host, and keep or collect content.
+const RESERVED_LABELS: [&str; 3] = ["containerd.io/", "io.containerd.", "io.cri-containerd"];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -191,10 +194,11 @@ pub(crate) fn runtime_spec(stored: &Stored) -> Result<Spec, Error> {
     oci::decode(stored.spec.as_ref().map_or(&[], |any| &any.value))
 }
 
-/// Labels for people with `ctr`; those containerd would refuse are only in the record.
+/// Labels for people with `ctr`; those containerd would refuse or obey are only in the record.
 pub(crate) fn visible_labels(labels: &Labels) -> HashMap<String, String> {
     let fits = |(key, value): &(&String, &String)| {
-        !key.is_empty() && key.len() + value.len() <= MAX_LABEL_BYTES
+        let is_reserved = RESERVED_LABELS.iter().any(|prefix| key.starts_with(prefix));
+        !key.is_empty() && !is_reserved && key.len() + value.len() <= MAX_LABEL_BYTES
     };
     let visible = labels.iter().filter(fits);
     visible
@@ -331,5 +335,21 @@ mod tests {
         let read = Record::parse(&bytes).unwrap();
         assert_eq!(read.setup.spec.image, "a:1");
         assert_eq!(read.setup.resources, ResourceRequirements::default());
+    }
+
+    #[test]
+    fn labels_that_containerd_obeys_stay_in_the_record() {
+        let keys = [
+            "containerd.io/restart.status",
+            "containerd.io/restart.loguri",
+            "containerd.io/gc.ref.content.0",
+            "io.cri-containerd.kind",
+            "com.example.containerd.io/team",
+        ];
+        let labels = keys.map(|key| (key.to_owned(), "x".to_owned())).into();
+        assert_eq!(
+            visible_labels(&labels).into_keys().collect::<Vec<_>>(),
+            keys[4..]
+        );
     }
 }
