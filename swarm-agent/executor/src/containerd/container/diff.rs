@@ -1,6 +1,7 @@
 //! What a container has changed in the files of its image: the upper directory of its overlay file
 //! system.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -9,22 +10,11 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 use swarm_executor_base::sys::dir_tree::{descriptor_path, subdirectory};
 
+use super::rootfs::init_files;
 use crate::Error;
 use crate::containerd::{Engine, joined};
 use crate::executor::{Change, ChangeKind};
 use crate::spec::ContainerId;
-
-/// The files of Docker's init layer: those of `init_files`, and the runtime's mount points.
-const RUNTIME_PATHS: [&str; 8] = [
-    "/dev",
-    "/proc",
-    "/sys",
-    "/.dockerenv",
-    "/etc/hostname",
-    "/etc/hosts",
-    "/etc/mtab",
-    "/etc/resolv.conf",
-];
 
 impl Engine {
     pub(crate) async fn changes(&self, id: &ContainerId) -> Result<Vec<Change>, Error> {
@@ -85,16 +75,13 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
             });
         }
     }
-    changes.retain(|change| {
-        !RUNTIME_PATHS
-            .iter()
-            .any(|own| change.path == Path::new(own))
-    });
-    // Those files alone do not make their directory a change.
-    let etc = Path::new("/etc");
-    if !changes.iter().any(|it| it.path.parent() == Some(etc)) {
-        changes.retain(|change| change.path != etc || change.kind == ChangeKind::Deleted);
-    }
+    // The init layer is no change, and neither is a directory that has nothing else.
+    let others = changes.iter().filter(|it| !init_files::has(&it.path));
+    let parents: BTreeSet<_> = others
+        .filter_map(|it| it.path.parent())
+        .map(Path::to_owned)
+        .collect();
+    changes.retain(|change| !init_files::has(&change.path) || parents.contains(&change.path));
     changes.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(changes)
 }

@@ -1,5 +1,6 @@
-//! The files of Docker's init layer that are not mounts: `/.dockerenv`, by which applications
-//! recognise a container, and `/etc/mtab`.
+//! Docker's init layer: `/.dockerenv`, by which applications recognise a container, `/etc/mtab`, and
+//! the mount points of the runtime. They replace the image's links, which would otherwise decide
+//! where `/dev` or `/etc/resolv.conf` is mounted.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;
@@ -12,6 +13,36 @@ use rustix::fs::{AtFlags, CWD, Timespec, Timestamps};
 use super::Mounted;
 use crate::{Error, Timestamp};
 
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Directory,
+    File,
+    Link(&'static str),
+}
+
+/// A directory comes before its entries.
+const ENTRIES: [(&str, Kind); 12] = [
+    (".dockerenv", Kind::File),
+    ("dev", Kind::Directory),
+    ("dev/console", Kind::File),
+    ("dev/pts", Kind::Directory),
+    ("dev/shm", Kind::Directory),
+    ("etc", Kind::Directory),
+    ("etc/hostname", Kind::File),
+    ("etc/hosts", Kind::File),
+    ("etc/mtab", Kind::Link("/proc/mounts")),
+    ("etc/resolv.conf", Kind::File),
+    ("proc", Kind::Directory),
+    ("sys", Kind::Directory),
+];
+
+/// Whether an absolute path is an entry of the init layer.
+pub(crate) fn has(path: &Path) -> bool {
+    let mut names = ENTRIES.iter().map(|(name, _)| Path::new(name));
+    path.strip_prefix("/")
+        .is_ok_and(|path| names.any(|name| name == path))
+}
+
 /// Adds the files to a new snapshot that is not mounted. Equal calls make equal files, so a commit
 /// can leave them out. `scratch` is a directory that does not exist.
 pub(crate) fn add(snapshot: &[Mount], scratch: &Path, created_at: Timestamp) -> Result<(), Error> {
@@ -19,37 +50,60 @@ pub(crate) fn add(snapshot: &[Mount], scratch: &Path, created_at: Timestamp) -> 
         let mut options = snapshot.iter().flat_map(|mount| &mount.options);
         options.find_map(|option| option.strip_prefix(name))
     };
-    let etc = |root: &Path| fs::symlink_metadata(root.join("etc")).ok();
-    let failed = |root| Error::file("create /.dockerenv and /etc/mtab in", root);
+    let failed = |root| Error::file("create the init layer in", root);
     // Unmounting a writable overlay would sync the whole file system of the snapshots.
     if let (Some(upper), Some(lower)) = (option("upperdir="), option("lowerdir=")) {
-        let of_image = lower.split(':').map(Path::new).find_map(etc);
-        let upper = Path::new(upper);
-        return write(upper, of_image, created_at).map_err(failed(upper));
+        let (upper, layers) = (Path::new(upper), lower.split(':').map(Path::new));
+        return write(upper, &layers.collect::<Vec<_>>(), created_at).map_err(failed(upper));
     }
     let _mounted = Mounted::writable(snapshot, scratch)?;
-    write(scratch, etc(scratch), created_at).map_err(failed(scratch))
+    write(scratch, &[scratch], created_at).map_err(failed(scratch))
 }
 
-/// `etc` is what the image has at `/etc`. No link of the image is followed.
-fn write(root: &Path, etc: Option<Metadata>, created_at: Timestamp) -> io::Result<()> {
-    replace(&root.join(".dockerenv"), created_at, |path| {
-        File::create_new(path)?.set_permissions(Permissions::from_mode(0o755))
-    })?;
-    if etc.as_ref().is_some_and(|etc| !etc.is_dir()) {
+/// `layers` are the image's, the highest first. A directory of the image always stays.
+fn write(root: &Path, layers: &[&Path], created_at: Timestamp) -> io::Result<()> {
+    for (name, kind) in ENTRIES {
+        let path = root.join(name);
+        match (in_image(layers, name).filter(Metadata::is_dir), kind) {
+            (directory, Kind::Directory) => make_directory(&path, directory)?,
+            (Some(_), Kind::File | Kind::Link(_)) => {}
+            (None, Kind::File) => replace(&path, created_at, |path| {
+                File::create_new(path)?.set_permissions(Permissions::from_mode(0o755))
+            })?,
+            (None, Kind::Link(target)) => replace(&path, created_at, |path| symlink(target, path))?,
+        }
+    }
+    Ok(())
+}
+
+/// Looks an entry up without following a link, also in the place of its directory.
+fn in_image(layers: &[&Path], name: &str) -> Option<Metadata> {
+    let parent = Path::new(name).parent()?;
+    for layer in layers {
+        // `components` drops the slash at the end, which would follow a link.
+        match fs::symlink_metadata(layer.join(parent).components().as_path()) {
+            Ok(directory) if !directory.is_dir() => return None,
+            Ok(_) | Err(_) => {}
+        }
+        if let Ok(found) = fs::symlink_metadata(layer.join(name)) {
+            return Some(found);
+        }
+    }
+    None
+}
+
+/// The upper directory decides what the container sees of owner and mode, so it gets the image's.
+fn make_directory(path: &Path, of_image: Option<Metadata>) -> io::Result<()> {
+    if fs::symlink_metadata(path).is_ok_and(|it| it.is_dir()) {
         return Ok(());
     }
-    let directory = root.join("etc");
-    if !directory.exists() {
-        // The upper directory decides what the container sees of owner and mode.
-        let (user, group, mode) = etc.map_or((0, 0, 0o755), |it| (it.uid(), it.gid(), it.mode()));
-        fs::create_dir(&directory)?;
-        lchown(&directory, Some(user), Some(group))?;
-        fs::set_permissions(&directory, Permissions::from_mode(mode))?;
+    swarm_disk::remove(path)?;
+    let (user, group, mode) = of_image.map_or((0, 0, 0o755), |it| (it.uid(), it.gid(), it.mode()));
+    fs::create_dir(path)?;
+    if (user, group) != (0, 0) {
+        lchown(path, Some(user), Some(group))?;
     }
-    replace(&directory.join("mtab"), created_at, |path| {
-        symlink("/proc/mounts", path)
-    })
+    fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
 fn replace(
@@ -57,10 +111,7 @@ fn replace(
     modified: Timestamp,
     make: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    match swarm_disk::remove(path) {
-        Err(error) if error.kind() == io::ErrorKind::IsADirectory => return Ok(()),
-        removed => removed?,
-    }
+    swarm_disk::remove(path)?;
     make(path)?;
     let time = Timespec {
         tv_sec: (modified.0 / 1_000_000_000).cast_signed(),
@@ -84,16 +135,27 @@ mod tests {
 
     #[test]
     fn links_of_the_image_are_replaced_or_left_and_never_followed() {
-        let top = tempfile::tempdir().unwrap();
-        let [root, host] = ["root", "host"].map(|name| top.path().join(name));
-        for directory in [&root, &host] {
-            fs::create_dir(directory).unwrap();
+        for is_overlay in [false, true] {
+            let top = tempfile::tempdir().unwrap();
+            let [image, upper, host] = ["image", "upper", "host"].map(|it| top.path().join(it));
+            for directory in [&image.join("etc/hosts"), &upper, &host.join("console")] {
+                fs::create_dir_all(directory).unwrap();
+            }
+            for link in [".dockerenv", "dev", "proc", "etc/resolv.conf", "etc/other"] {
+                symlink(&host, image.join(link)).unwrap();
+            }
+            let root = if is_overlay { &upper } else { &image };
+            write(root, &[&image], Timestamp(0)).unwrap();
+            let kind = |name| fs::symlink_metadata(root.join(name)).unwrap().file_type();
+            for name in [".dockerenv", "dev/console", "etc/resolv.conf"] {
+                assert!(kind(name).is_file(), "{name}");
+            }
+            for name in ["dev", "dev/pts", "dev/shm", "proc", "sys"] {
+                assert!(kind(name).is_dir(), "{name}");
+            }
+            assert!(!root.join("etc/hosts").is_file(), "a directory stays");
+            assert!(image.join("etc/other").is_symlink());
+            assert_eq!(fs::read_dir(host).unwrap().count(), 1);
         }
-        symlink(host.join("file"), root.join(".dockerenv")).unwrap();
-        symlink(&host, root.join("etc")).unwrap();
-        let etc = fs::symlink_metadata(root.join("etc")).ok();
-        write(&root, etc, Timestamp(0)).unwrap();
-        assert!(root.join(".dockerenv").is_file());
-        assert_eq!(fs::read_dir(host).unwrap().count(), 0);
     }
 }
