@@ -27,6 +27,8 @@ use crate::oci::user::Accounts;
 
 /// Longest account file that is read: some fifteen thousand accounts.
 const MAX_ACCOUNTS_BYTES: u64 = 1 << 20;
+/// `RESOLVE_IN_ROOT` fails with EAGAIN if a `..` coincides with any rename or mount on the host.
+const MAX_LOOKUPS: usize = 1024;
 
 /// The root directory of a container or an image.
 pub(crate) struct Root(File);
@@ -87,7 +89,9 @@ impl Root {
         let how = OpenHow::new()
             .flags(flags | OFlag::O_CLOEXEC)
             .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-        match openat2(&self.0, path, how) {
+        let mut lookups = (0..MAX_LOOKUPS).map(|_| openat2(&self.0, path, how));
+        let settled = lookups.find(|found| !matches!(found, Err(Errno::EAGAIN)));
+        match settled.unwrap_or(Err(Errno::EAGAIN)) {
             Ok(found) => Ok(Some(found)),
             Err(Errno::ENOENT | Errno::ENOTDIR) => Ok(None),
             Err(errno) => Err(errno.into()),
@@ -204,5 +208,25 @@ mod tests {
         let found = ["/alias", "/nosuch", "/file", "/out"]
             .map(|path| image.directory(path).unwrap().is_some());
         assert_eq!(found, [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_link_with_dots_is_resolved_beside_renames_elsewhere() {
+        let (directory, root) = root();
+        fs::create_dir_all(root.join("run/app")).unwrap();
+        fs::create_dir(root.join("var")).unwrap();
+        symlink("../run", root.join("var/run")).unwrap();
+        let image = Root::open(&root).unwrap();
+        let names = ["secret", "renamed"].map(|name| directory.path().join(name));
+        std::thread::scope(|scope| {
+            let renames = scope.spawn(|| {
+                for round in 0..20_000 {
+                    fs::rename(&names[round % 2], &names[1 - round % 2]).unwrap();
+                }
+            });
+            while !renames.is_finished() {
+                assert!(image.directory("/var/run/app").unwrap().is_some());
+            }
+        });
     }
 }
