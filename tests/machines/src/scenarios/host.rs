@@ -43,6 +43,7 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
             swarm.until_tasks(run, MANUAL_TASKS + 1)
         })?;
     check_task(run, swarm);
+    super::apparmor::check(run, &swarm.manager);
     restart(run, swarm)?;
     run.report
         .check("without an agent, the read-only socket says so", || {

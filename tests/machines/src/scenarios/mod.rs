@@ -1,6 +1,7 @@
 //! The scenarios and their order. All but the upgrades and the import share two machines, to save
 //! boots.
 
+mod apparmor;
 mod application;
 mod backup;
 mod cgroups;
