@@ -4,6 +4,7 @@ mod allow_lists;
 mod applications;
 mod build;
 mod cli;
+mod confinement;
 mod images;
 mod ipvlan;
 mod lifecycle;
