@@ -4,6 +4,7 @@
 //! beside a running manager adopts it, unless its binary was replaced meanwhile.
 
 pub(crate) mod failure;
+mod log;
 mod user;
 
 use std::{
@@ -44,8 +45,6 @@ use crate::{
 
 /// Pauses before a dead manager is started again.
 const RESTART: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-/// Size from which the manager's log is put aside when the manager is started.
-const LOG_LIMIT_BYTES: u64 = 16 << 20;
 /// After a run of this length, the cause that ended the manager before counts as gone.
 const LONG_RUN: Duration = Duration::from_secs(30);
 /// Pause before the kernel is asked again to watch the manager's process, after it had no
@@ -188,7 +187,7 @@ impl ManagerCommand {
             binary: self.binary.clone(),
             source,
         };
-        let log = open_log(&self.log_file).map_err(|source| StateError::Io {
+        let log = log::open(&self.log_file).map_err(|source| StateError::Io {
             path: self.log_file.clone(),
             source,
         })?;
@@ -284,15 +283,6 @@ impl ManagerCommand {
     }
 }
 
-/// Opens the manager's log. A large one is put aside first, in place of the one that was put aside
-/// before.
-fn open_log(path: &Path) -> io::Result<fs::File> {
-    if fs::metadata(path).is_ok_and(|log| log.len() > LOG_LIMIT_BYTES) {
-        fs::rename(path, path.with_extension("log.1"))?;
-    }
-    fs::File::options().create(true).append(true).open(path)
-}
-
 /// A supervised manager.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
@@ -341,6 +331,7 @@ async fn supervise(
                     break;
                 }
                 () = ended(pid) => warn!(%pid, "manager ended"),
+                never = log::keep_rotating(&command.log_file) => match never {},
             }
         }
         if began.elapsed() >= LONG_RUN {
