@@ -3,7 +3,10 @@
 //! agent may restart meanwhile. Probes go between the nodes' addresses on the ingress network, and
 //! so through the eBPF programs and VXLAN, as the packets of tasks do.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::{net::Ipv4Addr, time::Duration};
 
 use swarm_model::{
@@ -94,6 +97,9 @@ pub struct PathMonitor {
     paths: BTreeMap<Ipv4Addr, Path>,
     /// The last peer that has had its turn.
     cursor: Option<Ipv4Addr>,
+    /// The peers of the last period. A newer one may not know this node yet, and would count its
+    /// probe as a drop. `None` before the first period, which follows [`Self::FIRST_PAUSE`].
+    known: Option<BTreeSet<Ipv4Addr>>,
     ticks_left: u32,
     /// The periods that have begun since the last reply of any peer.
     silent_periods: usize,
@@ -139,7 +145,9 @@ impl PathMonitor {
         let last = self.cursor.unwrap_or(own);
         let turns = peers.range(last..).filter(|(address, _)| **address != last);
         let mut turns = turns.chain(peers.range(..=last));
-        let next = turns.find(|(address, _)| !self.paths.contains_key(*address));
+        let known = self.known.replace(peers.keys().copied().collect());
+        let is_known = |address| known.as_ref().is_none_or(|it| it.contains(address));
+        let next = turns.find(|(it, _)| is_known(*it) && !self.paths.contains_key(*it));
         if let Some((address, peer)) = next.filter(|_| self.paths.len() <= HostFindings::MAX) {
             let path = Path {
                 peer: (*peer).clone(),

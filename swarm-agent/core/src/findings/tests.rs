@@ -88,6 +88,17 @@ fn a_healthy_swarm_of_any_size_costs_a_node_one_probe_in_five_seconds() {
 }
 
 #[test]
+fn a_new_peer_has_a_period_to_learn_of_this_node_before_its_first_probe() {
+    let mut lab = Lab::new(0, feature_level::CURRENT);
+    lab.run(5, |_, _| true);
+    lab.set = Lab::new(1, feature_level::CURRENT).set;
+    for expected in [0, 1] {
+        lab.run(5, |_, _| true);
+        assert_eq!(lab.requests, expected);
+    }
+}
+
+#[test]
 fn a_faulty_path_is_found_within_half_a_minute_and_ends_with_its_cause() {
     type Wire = fn(u32, u32) -> bool;
     let rows: [(Wire, &str); 3] = [
