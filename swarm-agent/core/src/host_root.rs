@@ -23,6 +23,11 @@ const SECRET: &str = "/dev /proc /root /etc/shadow /etc/ssh /run/containerd /run
     /run/swarm /run/systemd /var/lib/containerd /var/lib/docker /var/lib/swarm";
 /// Directories whose content the host runs.
 const TRUSTED: &str = "/bin /boot /etc /lib /lib64 /sbin /sys /usr /var/spool/cron";
+/// Paths below those that give nothing: the time zone, logging, shared memory and empty devices.
+const HARMLESS: &str = "/dev/full /dev/log /dev/null /dev/random /dev/shm /dev/urandom /dev/zero \
+    /etc/localtime /etc/timezone /run/systemd/journal /usr/share/zoneinfo";
+/// Beginnings of the names of applications' sockets. Any other may be an engine's.
+const DATA_SOCKETS: &str = "mariadb memcached mongodb mysql php redis valkey";
 /// The directory of the socket for proxies and monitors.
 const READ_ONLY_SOCKET: &str = "/run/swarm/read-only";
 
@@ -64,12 +69,17 @@ fn opening_path(mount: &Mount) -> Option<&str> {
             .zip(components(known))
             .all(|(own, other)| *own == other)
     };
-    let is_socket = path
-        .last()
-        .and_then(|it| it.rsplit_once('.'))
-        .is_some_and(|it| it.1 == "sock");
-    let is_secret = is_socket || SECRET.split(' ').any(overlaps);
-    let opens = is_secret || !mount.read_only && TRUSTED.split(' ').any(overlaps);
+    let socket = path.last().and_then(|it| it.strip_suffix(".sock"));
+    let is_control_socket =
+        socket.is_some_and(|name| !DATA_SOCKETS.split(' ').any(|it| name.starts_with(it)));
+    // Root's keys and start-up files are hidden. Its other directories hold projects.
+    let is_project =
+        matches!(path[..], ["root", name, ..] if !name.starts_with('.') && name != "bin");
+    let is_harmless =
+        is_project || (HARMLESS.split(' ')).any(|it| path.starts_with(&components(it)));
+    let is_system =
+        SECRET.split(' ').any(overlaps) || !mount.read_only && TRUSTED.split(' ').any(overlaps);
+    let opens = is_control_socket || is_system && !is_harmless;
     let is_read_only_socket = path.starts_with(&components(READ_ONLY_SOCKET))
         || path.ends_with(&["read-only", "swarm.sock"]);
     (opens && !is_read_only_socket).then_some(given.as_str())
@@ -106,6 +116,19 @@ mod tests {
             ("/run/swarm/read-only/swarm.sock", false, false),
             ("/etc/localtime", true, false),
             ("/srv/uploads", false, false),
+            ("/etc/localtime", false, false),
+            ("/etc/timezone", false, false),
+            ("/etc/localtime/../sudoers", false, true),
+            ("/dev/log", false, false),
+            ("/dev/shm", false, false),
+            ("/dev/shm/docker.sock", false, true),
+            ("/dev/sda", true, true),
+            ("/var/run/mysqld/mysqld.sock", false, false),
+            ("/run/podman/podman.sock", true, true),
+            ("/root/shop/uploads", false, false),
+            ("/root/.ssh", true, true),
+            ("/root/bin", false, true),
+            ("/root", true, true),
         ] {
             let mut spec = ServiceSpec::replicated("web", "web", 1);
             let kind = MountKind::Bind(BindMount {
