@@ -151,6 +151,9 @@ pub const HOST_ROOT_USERS: FeatureLevel = FeatureLevel(5);
 /// The first level whose managers renew users, and keep [`crate::types::UserSpec::allows_logs`].
 pub const PIPELINE_USERS: FeatureLevel = FeatureLevel(5);
 
+/// The first level whose managers change the rights of an existing user.
+pub const USER_UPDATES: FeatureLevel = FeatureLevel(6);
+
 /// The level from which an agent sends background probes, and replies to them.
 pub const PATH_PROBES: FeatureLevel = FeatureLevel(5);
 /// From this level on, a network test sends bursts of TCP.

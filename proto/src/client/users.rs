@@ -60,6 +60,27 @@ impl ControlClient {
         })
     }
 
+    /// Grants or revokes a user's right to change services that have root on their host.
+    pub async fn update_user(
+        &self,
+        name: &str,
+        allows_host_root: bool,
+    ) -> Result<(), ControlError> {
+        let request = self.signed(wire::UpdateUserRequest {
+            name: name.to_owned(),
+            allows_host_root,
+        });
+        let mut rpc = self.rpc();
+        let updated = within(CALL_TIMEOUT, rpc.update_user(request)).await;
+        updated.map(drop).map_err(|error| {
+            if error.code == Code::Unimplemented {
+                feature_level::not_yet("user update", feature_level::USER_UPDATES)
+            } else {
+                error
+            }
+        })
+    }
+
     /// Removes a user.
     pub async fn remove_user(&self, name: &str) -> Result<(), ControlError> {
         let (mut rpc, text) = (self.rpc(), name.to_owned());

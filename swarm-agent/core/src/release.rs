@@ -30,7 +30,7 @@ pub enum ReleaseRefusal {
     Replicas(u64),
     /// Its image would have root on the host, for this reason.
     #[error(
-        "the role release may not change a service that {0}, unless its user was created with --allow-host-root"
+        "the role release may not change a service that {0}, unless an admin runs `user update --allow-host-root` for its user"
     )]
     HostRoot(String),
     /// Something else differs: compare what [`frozen`] leaves of both specifications.

@@ -221,6 +221,9 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Lets a user expire after `lifetime` from now. Its certificate stays.
     async fn renew_user(&self, name: &str, lifetime: Duration) -> Result<(), ControlError>;
 
+    /// Grants or revokes a user's right to change services that have root on their host.
+    async fn update_user(&self, name: &str, allows_host_root: bool) -> Result<(), ControlError>;
+
     /// Removes a user.
     async fn remove_user(&self, name: &str) -> Result<(), ControlError>;
 

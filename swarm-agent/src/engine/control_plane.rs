@@ -325,6 +325,10 @@ impl ControlPlane for Cluster {
         self.writer().renew_user(name, lifetime).await
     }
 
+    async fn update_user(&self, name: &str, allows_host_root: bool) -> Result<(), ControlError> {
+        self.writer().update_user(name, allows_host_root).await
+    }
+
     async fn remove_user(&self, name: &str) -> Result<(), ControlError> {
         self.writer().remove_user(name).await
     }

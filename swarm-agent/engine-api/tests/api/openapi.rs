@@ -15,7 +15,7 @@ use swarm_api::{
             problem::{ManagerSummary, Problem, Problems, Status, StatusCounts},
             rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
             stats::{NodeUsage, ServiceUsage, TaskUsage},
-            user::{UserCreated, UserInfo, UserRenewal, UserRequest},
+            user::{UserCreated, UserInfo, UserRenewal, UserRequest, UserUpdate},
             volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, VolumeStandby},
         },
         secret_config::{FileContent, FileRotation, RotatedService},
@@ -107,7 +107,7 @@ fn every_schema_has_the_members_of_its_type() {
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference
         NetworkProblem NetworkTestReport PlacedTasks PolicyTraffic ProbeResult RefusedNodes
         ServicePreview ServiceTraffic UntestedNode UserCreated UserInfo UserRequest Verification
-        UserRenewal VolumeCopy VolumeHome VolumeHomes VolumeMove VolumeStandby
+        UserRenewal UserUpdate VolumeCopy VolumeHome VolumeHomes VolumeMove VolumeStandby
     );
     assert_eq!(schemas.keys().next(), None);
 }

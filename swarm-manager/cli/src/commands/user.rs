@@ -7,7 +7,7 @@ use std::path::Path;
 use rcgen::{CertificateParams, KeyPair};
 use swarm_api::logs::LogSource;
 use swarm_api::swarm::extensions::user::{
-    PATH, UserCreated, UserInfo, UserRenewal, UserRequest, renewal_path,
+    PATH, UserCreated, UserInfo, UserRenewal, UserRequest, UserUpdate, renewal_path, update_path,
 };
 use tempfile::NamedTempFile;
 
@@ -52,7 +52,20 @@ pub(super) const COMMANDS: &[Command] = &[
         (no_flags, handler!(rm)),
     )
     .alias(&["remove"]),
+    leaf(
+        "update",
+        "Change a user's rights; its file stays valid",
+        "[OPTIONS] NAME",
+        Arguments::Exactly(1),
+        (update_flags, handler!(update)),
+    ),
 ];
+
+const ALLOW_HOST_ROOT: Flag = flag(
+    "allow-host-root",
+    Kind::Bool,
+    "Let the role \"release\" change services that have root on their host",
+);
 
 const COLUMNS: Columns = Columns {
     headers: &[
@@ -75,11 +88,7 @@ fn create_flags() -> Vec<Flag> {
             "address",
             "HOST[:PORT] that the user connects to (default: this manager's)",
         ),
-        flag(
-            "allow-host-root",
-            Kind::Bool,
-            "Let the role \"release\" change services that have root on their host",
-        ),
+        ALLOW_HOST_ROOT,
         flag(
             "allow-logs",
             Kind::Bool,
@@ -114,6 +123,10 @@ fn expires_flag() -> Flag {
 
 fn renew_flags() -> Vec<Flag> {
     vec![expires_flag()]
+}
+
+fn update_flags() -> Vec<Flag> {
+    vec![ALLOW_HOST_ROOT]
 }
 
 fn ls_flags() -> Vec<Flag> {
@@ -232,6 +245,17 @@ async fn renew(app: &mut App, matches: &Matches) -> Outcome {
     let (name, lifetime) = (&matches.args[0], lifetime(matches.text("expires"))?);
     let renewal = UserRenewal { lifetime };
     app.client.send(&renewal_path(name), &[], &renewal).await?;
+    app.say(name)
+}
+
+async fn update(app: &mut App, matches: &Matches) -> Outcome {
+    if !matches.changed(ALLOW_HOST_ROOT.name) {
+        let text = "nothing to change: use --allow-host-root or --allow-host-root=false";
+        return Err(CliError::refused(text));
+    }
+    let (name, allow_host_root) = (&matches.args[0], matches.on(ALLOW_HOST_ROOT.name));
+    let update = UserUpdate { allow_host_root };
+    app.client.send(&update_path(name), &[], &update).await?;
     app.say(name)
 }
 

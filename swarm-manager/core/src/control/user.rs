@@ -1,4 +1,4 @@
-//! Creating, renewing, removing and authenticating users. The users' root exists exactly while a
+//! Creating, changing, removing and authenticating users. The users' root exists exactly while a
 //! user does, so each creation and removal also writes the cluster, whose version orders them.
 
 use alloc::{collections::BTreeSet, format, string::String};
@@ -139,6 +139,20 @@ pub fn renew_user(
         ..user.clone()
     };
     Ok(Transaction::new(now).put(Object::User(renewed), user.meta.version))
+}
+
+/// Grants or revokes the right to change services that have root on their host.
+pub fn update_user(
+    store: &Store,
+    name: &str,
+    allows_host_root: bool,
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    let mut user = find(store, name)?.clone();
+    user.spec.allows_host_root = allows_host_root;
+    check_spec(&user.spec).map_err(|text| ControlError::new(Code::InvalidArgument, text))?;
+    let version = user.meta.version;
+    Ok(Transaction::new(now).put(Object::User(user), version))
 }
 
 fn find<'a>(store: &'a Store, name: &str) -> Result<&'a User, ControlError> {
@@ -350,5 +364,25 @@ mod tests {
         world.commit(Transaction::new(world.now).put(Object::Cluster(cluster), version));
         let refusal = check_user(&world.store, &spec("a")).unwrap_err().message;
         assert!(refusal.contains("0.4.0 on every manager"), "{refusal}");
+    }
+
+    #[test]
+    fn a_release_user_gains_and_loses_host_root_with_the_same_certificate() {
+        let mut world = World::new(&["n1"]);
+        let pipeline = UserSpec {
+            role: UserRole::Release,
+            services: vec!["web".into()],
+            ..spec("ci")
+        };
+        world.commit(creation(&world, pipeline, "first"));
+        world.commit(creation(&world, spec("jo"), "second"));
+        for allows in [true, false] {
+            world.commit(update_user(&world.store, "ci", allows, world.now).unwrap());
+            let grant = authenticate(&world.store, "ci", "first", world.now).unwrap();
+            assert_eq!(grant.allows_host_root, allows);
+        }
+        let refusal = |name| update_user(&world.store, name, true, world.now).unwrap_err();
+        assert!(refusal("jo").message.ends_with("only for the role release"));
+        assert_eq!(refusal("al").code, Code::NotFound);
     }
 }

@@ -5,6 +5,7 @@
 //! | `GET /swarm.v1/users` | a list of [`UserInfo`] |
 //! | `POST /swarm.v1/users` | takes a [`UserRequest`], and returns [`UserCreated`] |
 //! | `POST /swarm.v1/users/{name}/renew` | takes a [`UserRenewal`] |
+//! | `POST /swarm.v1/users/{name}/update` | takes a [`UserUpdate`] |
 //! | `DELETE /swarm.v1/users/{name}` | removes a user |
 
 use std::{
@@ -27,6 +28,11 @@ pub const INFO_ROLE: &str = "UserRole";
 /// The path at which a user gets a new expiry.
 pub fn renewal_path(name: &str) -> String {
     format!("{PATH}/{name}/renew")
+}
+
+/// The path at which a user's rights change.
+pub fn update_path(name: &str) -> String {
+    format!("{PATH}/{name}/update")
 }
 
 /// One user.
@@ -134,6 +140,14 @@ fn host_and_port(address: &str, own: SocketAddr) -> Option<(String, u16)> {
 pub struct UserRenewal {
     /// Nanoseconds from now until the user expires.
     pub lifetime: u64,
+}
+
+/// The body of an update. The user keeps its certificate and its expiry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct UserUpdate {
+    /// Whether it may change its services although they have root on their host.
+    pub allow_host_root: bool,
 }
 
 /// The reply to a creation: all of a context but the private key.

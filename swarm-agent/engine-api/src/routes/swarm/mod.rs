@@ -80,6 +80,7 @@ pub(super) fn routes() -> Routes {
         .post(user::PATH, Admin, Changes(Subject::User), users::create)
         .delete(&format!("{}/{{name}}", user::PATH), Admin, Changes(Subject::User), users::remove)
         .post(&user::renewal_path("{name}"), Admin, Changes(Subject::User), users::renew)
+        .post(&user::update_path("{name}"), Admin, Changes(Subject::User), users::update)
         .merge(object_routes())
         .merge(file_routes(FileKind::Secret))
         .merge(file_routes(FileKind::Config))

@@ -13,7 +13,9 @@ use axum::{
 use swarm_agent_core::host_root::host_root;
 use swarm_api::{
     HttpError,
-    swarm::extensions::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRenewal, UserRequest},
+    swarm::extensions::user::{
+        DEFAULT_PORT, UserCreated, UserInfo, UserRenewal, UserRequest, UserUpdate,
+    },
 };
 use swarm_model::types::{Service, UserSpec};
 
@@ -85,6 +87,21 @@ pub(crate) async fn renew(
     api.control
         .renew_user(&name, Duration::from_nanos(lifetime))
         .await?;
+    empty(StatusCode::OK)
+}
+
+pub(crate) async fn update(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    request: Request,
+) -> HandlerResult {
+    audit::named(&name);
+    let (_, body) = json_request(request).await?;
+    let UserUpdate { allow_host_root } =
+        serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
+    manager(&api).await?;
+    audit::fields(&["AllowHostRoot".to_owned()]);
+    api.control.update_user(&name, allow_host_root).await?;
     empty(StatusCode::OK)
 }
 

@@ -555,6 +555,10 @@ impl ControlPlane for FakeControl {
         Err(ControlError::new(Code::NotFound, name))
     }
 
+    async fn update_user(&self, name: &str, _: bool) -> Result<()> {
+        Err(ControlError::new(Code::NotFound, name))
+    }
+
     async fn remove_user(&self, name: &str) -> Result<()> {
         Err(ControlError::new(Code::NotFound, name))
     }

@@ -323,6 +323,10 @@ impl Control for ControlApi {
         users::renew(&self.for_author(&request), request.into_inner()).await
     }
 
+    async fn update_user(&self, request: Request<wire::UpdateUserRequest>) -> Reply<wire::Empty> {
+        users::update(&self.for_author(&request), request.into_inner()).await
+    }
+
     async fn remove_user(&self, request: Request<wire::Reference>) -> Reply<wire::Empty> {
         users::remove(&self.for_author(&request), request.into_inner()).await
     }

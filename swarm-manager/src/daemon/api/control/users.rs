@@ -41,6 +41,16 @@ pub(super) async fn renew(api: &ControlApi, request: wire::RenewUserRequest) -> 
     Ok(Response::new(wire::Empty {}))
 }
 
+pub(super) async fn update(
+    api: &ControlApi,
+    request: wire::UpdateUserRequest,
+) -> Reply<wire::Empty> {
+    let (name, allows) = (request.name, request.allows_host_root);
+    api.write(|store, now| Ok(((), control::update_user(store, &name, allows, now)?)))
+        .await?;
+    Ok(Response::new(wire::Empty {}))
+}
+
 pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
     let name = request.text;
     api.write(|store, now| Ok(((), control::remove_user(store, &name, now)?)))

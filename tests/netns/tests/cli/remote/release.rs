@@ -65,6 +65,18 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
         "not permitted for the role release",
     );
 
+    laptop.ok(
+        "swarm -c root service create -d --replicas 0 --name shop_app \
+         --mount type=bind,src=/var/run/docker.sock,dst=/sock $IMAGE",
+    );
+    let force = "swarm -c ci service update -d --force shop_app";
+    let grant = "user update --allow-host-root";
+    laptop.fails(force, grant);
+    laptop.fails(&format!("swarm -c ci {grant} ci"), "not permitted");
+    laptop.ok(&format!("swarm -c root {grant} ci; {force}"));
+    laptop.fails(&format!("swarm -c root {grant}=false ci; {force}"), grant);
+    laptop.ok("swarm -c root service rm shop_app");
+
     let releases = || {
         let format = "--format '{{index .Spec.Labels \"swarm.start.release\"}}'";
         laptop.ok(&format!(
