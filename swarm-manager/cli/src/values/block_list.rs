@@ -29,8 +29,16 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<BlockList, String> {
         let located = |text: &str| format!("{name}:{number}: {text}");
         let mut warn = |text: &str| list.warnings.push(located(text));
         let is_at_top = list.ranges.is_empty() && headers.len() < HEADER_LINES;
-        match entry(line) {
-            Ok(ranges) => list.ranges.extend(ranges),
+        let (content, comment) = split_comment(line);
+        let partial = format!("only the first address is read: {AMBIGUOUS}");
+        match entry(content) {
+            Ok(ranges) => {
+                let field = comment.split(';').next().unwrap_or_default().trim();
+                if !ranges.is_empty() && field.parse::<AddressRange>().is_ok() {
+                    warn(&partial);
+                }
+                list.ranges.extend(ranges);
+            }
             Err(error) if is_at_top && !columns(line).any(resembles_address) => {
                 warn("skipped as a header");
                 headers.push(located(&error));
@@ -39,7 +47,7 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<BlockList, String> {
                 // A semicolon also begins a comment, which may have any text.
                 let first = line.split_once(';').and_then(|it| it.0.trim().parse().ok());
                 list.ranges.push(first.ok_or_else(|| located(&error))?);
-                warn(&format!("only the first address is read: {AMBIGUOUS}"));
+                warn(&partial);
             }
         }
         if list.ranges.len() > MAX_BANS {
@@ -56,6 +64,17 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<BlockList, String> {
         .into_iter()
         .find(|_| is_no_list)
         .map_or(Ok(list), Err)
+}
+
+/// A semicolon begins a comment, except between two columns that have no spaces.
+fn split_comment(line: &str) -> (&str, &str) {
+    let split = line.split_once(';').filter(|(before, after)| {
+        let field = after.split([';', '#']).next().unwrap_or_default();
+        before.ends_with(char::is_whitespace) || field.trim_end().contains(char::is_whitespace)
+    });
+    split
+        .filter(|_| !line.starts_with('{'))
+        .unwrap_or((line, ""))
 }
 
 fn columns(line: &str) -> impl Iterator<Item = &str> {
@@ -162,6 +181,11 @@ mod tests {
             ),
             ("192.0.2.0;192.0.4.255;XX", "192.0.2.0/23 192.0.4.0/24", 0),
             ("192.0.2.1 ; 192.0.2.9", "192.0.2.1", 1),
+            ("192.0.2.0 ; 192.0.3.255", "192.0.2.0", 1),
+            ("192.0.2.0 ; 192.0.3.255 was its peer", "192.0.2.0", 0),
+            ("192.0.2.0;192.0.3.255 was its peer", "192.0.2.0", 0),
+            ("192.0.2.0; to 192.0.3.255", "192.0.2.0", 0),
+            ("192.0.2.0 # 192.0.3.255", "192.0.2.0", 0),
         ] {
             let list = parse("list", text).unwrap();
             let found: Vec<_> = list.ranges.iter().map(ToString::to_string).collect();
