@@ -160,7 +160,10 @@ impl Matches {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let idle = self.not_default();
         let idle = idle.filter_map(|flag| Some((flag.name, flag.no_effect?)));
-        idle.map(|(name, reason)| format!("flag --{name} has no effect: {reason}"))
+        let unawaited = self.changed("progress-deadline") && self.on("detach");
+        let unawaited = unawaited.then_some(("progress-deadline", "only --detach=false waits"));
+        idle.chain(unawaited)
+            .map(|(name, reason)| format!("flag --{name} has no effect: {reason}"))
             .collect()
     }
 

@@ -7,16 +7,11 @@ use swarm_model::{time::Timestamp, types::ConditionKind};
 
 use super::{COMPLETE, FAILED, SHUTDOWN, TaskView, View, modes::iteration, stall::Stall};
 
-/// In nanoseconds.
-const MINUTE: i64 = 60_000_000_000;
-/// The deadline for obstacles that other services can end, as a database does by starting. It is
-/// the default of Kubernetes and Nomad.
-const LONG: i64 = 10 * MINUTE;
 /// The obstacles of pending tasks that have a deadline.
-const TIMEOUTS: [(ConditionKind, i64); 3] = [
-    (ConditionKind::NoSuitableNode, MINUTE),
-    (ConditionKind::NoFreeNode, LONG),
-    (ConditionKind::VolumeHasWriter, LONG),
+const OBSTACLES: [ConditionKind; 3] = [
+    ConditionKind::NoSuitableNode,
+    ConditionKind::NoFreeNode,
+    ConditionKind::VolumeHasWriter,
 ];
 /// The failures that make a crash loop.
 const FAILURES: usize = 5;
@@ -24,6 +19,8 @@ const FAILURES: usize = 5;
 /// The obstacles since the last progress.
 #[derive(Debug, Default)]
 pub(super) struct Deadline {
+    /// In nanoseconds.
+    timeout: i64,
     /// The most tasks that have run or completed at one poll.
     best: usize,
     unplaced: Stall,
@@ -34,6 +31,13 @@ pub(super) struct Deadline {
 }
 
 impl Deadline {
+    pub(super) fn new(timeout: i64) -> Self {
+        Self {
+            timeout,
+            ..Self::default()
+        }
+    }
+
     /// Returns the cause once the wait is to end. `now` is in nanoseconds.
     pub(super) fn passed(&mut self, view: &View<'_>, now: i64) -> Option<String> {
         let run = iteration(view.service);
@@ -57,9 +61,10 @@ impl Deadline {
             }
         }
         let delay = (view.service.spec.update_config.as_ref()).map_or(0, |it| it.delay);
+        let timeout = self.timeout.saturating_add(delay);
         if let Some(task) = newest {
             self.failures.push(now);
-            let is_late = now - self.failures[0] >= LONG.saturating_add(delay);
+            let is_late = now - self.failures[0] >= timeout;
             if is_late && self.failures.len() >= FAILURES {
                 let error = Some(task.error.as_str()).filter(|it| !it.is_empty());
                 return Some(format!(
@@ -71,26 +76,24 @@ impl Deadline {
         // The running tasks of a job make room for its others.
         let is_working = run.is_some() && tasks.clone().any(TaskView::is_running);
         let found = unplaced(view, tasks).filter(|_| !is_working);
-        let timeout = found.map_or(0, |it| it.1).saturating_add(delay);
-        let (cause, _) = self.unplaced.confirmed(found, now, timeout)?;
+        let cause = self.unplaced.confirmed(found, now, timeout)?;
         Some(cause.to_owned())
     }
 }
 
-/// The reason for which a task has no node, and its timeout.
+/// The reason for which a task has no node.
 fn unplaced<'t>(
     view: &View<'_>,
     mut tasks: impl Iterator<Item = &'t TaskView> + Clone,
-) -> Option<(&'t str, i64)> {
+) -> Option<&'t str> {
     let (service, mode) = (view.service, &view.service.spec.mode);
     let is_per_node = mode.global.is_some() || mode.global_job.is_some();
     if is_per_node && service.cron_status.is_none() && tasks.clone().all(|it| it.state == SHUTDOWN)
     {
-        return Some(("no active node meets its constraints", MINUTE));
+        return Some("no active node meets its constraints");
     }
     tasks.find_map(|task| {
         let obstacle = task.obstacle.filter(|_| task.desired <= COMPLETE)?;
-        let (_, timeout) = TIMEOUTS.iter().find(|it| it.0 == obstacle)?;
-        Some((task.error.as_str(), *timeout))
+        OBSTACLES.contains(&obstacle).then_some(task.error.as_str())
     })
 }

@@ -156,14 +156,14 @@ pub(crate) struct Reducer {
 }
 
 impl Reducer {
-    /// Starts to wait.
-    pub(crate) fn new(name: &str, goal: Goal) -> Self {
+    /// Starts to wait. `deadline` is the longest time without progress, in nanoseconds.
+    pub(crate) fn new(name: &str, goal: Goal, deadline: i64) -> Self {
         Self {
             name: name.to_owned(),
             goal,
             run: None,
             stall: Stall::default(),
-            deadline: Deadline::default(),
+            deadline: Deadline::new(deadline),
             mode: None,
             monitor: DEFAULT_MONITOR,
             converged: false,

@@ -2,10 +2,6 @@
 
 use swarm_api::swarm::node::Node;
 
-/// How long a command waits for nodes that are down, as Docker does before it replaces their tasks;
-/// nanoseconds.
-const NODE_TIMEOUT: i64 = 15_000_000_000;
-
 /// The time since which every poll has found an obstacle, in nanoseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Stall(Option<i64>);
@@ -17,18 +13,19 @@ impl Stall {
         found.filter(|_| self.0.is_some_and(|since| now - since >= timeout))
     }
 
-    /// The names of the `awaited` nodes, if all of them have been down for a while.
+    /// The names of the `awaited` nodes, if all of them have been down for `timeout`.
     pub(crate) fn down_nodes<'n>(
         &mut self,
         awaited: impl Iterator<Item = &'n Node>,
         now: i64,
+        timeout: i64,
     ) -> Option<String> {
         let name = |node: &'n Node| {
             (node.status.state == "down").then_some(node.description.hostname.as_str())
         };
         let names: Option<Vec<&str>> = awaited.map(name).collect();
         let names = names.filter(|names| !names.is_empty());
-        self.confirmed(names.map(|names| names.join(", ")), now, NODE_TIMEOUT)
+        self.confirmed(names.map(|names| names.join(", ")), now, timeout)
     }
 }
 
@@ -53,7 +50,7 @@ mod tests {
             (36, &[&a, &b], Some("a, b")),
             (37, &[], None),
         ] {
-            let found = stall.down_nodes(awaited.iter().copied(), second * 1_000_000_000);
+            let found = stall.down_nodes(awaited.iter().copied(), second, 15);
             assert_eq!(found.as_deref(), expected, "{second}");
         }
     }

@@ -33,7 +33,7 @@ fn polls_for(
     goal: Goal,
     polls: &[(Value, Vec<Value>, i64)],
 ) -> (Vec<String>, Result<Verdict, ProgressError>) {
-    let mut reducer = Reducer::new("web", goal);
+    let mut reducer = Reducer::new("web", goal, 600 * SECOND);
     let mut screen = Screen::new(None);
     let mut shown = Vec::new();
     let mut verdict = Ok(Verdict::Continue);
@@ -423,13 +423,13 @@ fn a_wait_without_progress_ends_with_its_cause_and_a_slow_task_has_no_deadline()
         (
             &global,
             |_| vec![],
-            1,
+            10,
             "no active node meets its constraints",
         ),
         (
             &many,
             |_| vec![with("pending", "no suitable node (a)", 0)],
-            1,
+            10,
             "no suitable node (a)",
         ),
         (

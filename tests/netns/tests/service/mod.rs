@@ -8,6 +8,7 @@ pub(crate) mod local_images;
 pub(crate) mod no_loss;
 pub(crate) mod node_resources;
 pub(crate) mod plugin_placement;
+mod progress_deadline;
 pub(crate) mod rebalance;
 pub(crate) mod secret_drivers;
 pub(crate) mod secrets;

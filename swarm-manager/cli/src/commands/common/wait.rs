@@ -9,20 +9,36 @@ use crate::BINARY;
 use crate::app::App;
 use crate::client::filters;
 use crate::error::{CliError, Outcome, join};
+use crate::flags::{Flag, Kind, Matches, flag};
 use crate::progress::{self, Goal, Line, ProgressError, Reducer, Screen, Verdict};
 
 const POLL: Duration = Duration::from_millis(200);
 /// A stack's other services are read at every so many polls.
 const POLLS_PER_LIST: u64 = 5;
 
+/// Ten minutes outlast a reboot, and are the default of Kubernetes and Nomad.
+pub(crate) const PROGRESS_DEADLINE: Flag = flag(
+    "progress-deadline",
+    Kind::PositiveDuration,
+    "Give up waiting after this time without progress; 0 waits for ever (ns|us|ms|s|m|h)",
+)
+.default("10m");
+
+/// The value of [`PROGRESS_DEADLINE`], in nanoseconds.
+pub(crate) fn deadline(matches: &Matches) -> i64 {
+    let Flag { name, kind, .. } = PROGRESS_DEADLINE;
+    let given = kind.number(matches.text(name)).ok();
+    given.filter(|it| *it > 0).unwrap_or(i64::MAX)
+}
+
 /// Waits until the service has converged, fails, or the user interrupts.
-pub(crate) async fn for_service(app: &mut App, service: &str, quiet: bool) -> Outcome {
-    watch(app, service, Goal::Update, quiet, &[]).await
+pub(crate) async fn for_service(app: &mut App, service: &str, matches: &Matches) -> Outcome {
+    watch(app, service, Goal::Update, matches, &[]).await
 }
 
 /// Like [`for_service`], after the user has asked for a rollback.
-pub(crate) async fn for_rollback(app: &mut App, service: &str, quiet: bool) -> Outcome {
-    watch(app, service, Goal::Rollback, quiet, &[]).await
+pub(crate) async fn for_rollback(app: &mut App, service: &str, matches: &Matches) -> Outcome {
+    watch(app, service, Goal::Rollback, matches, &[]).await
 }
 
 /// Waits for each of these services, given by ID and name. The failure of one ends the wait for
@@ -31,22 +47,29 @@ pub(crate) async fn for_stack(
     app: &mut App,
     services: &[(String, String)],
     announce: bool,
-    quiet: bool,
+    matches: &Matches,
 ) -> Outcome {
     for (id, name) in services {
-        if announce && !quiet {
+        if announce && !matches.on("quiet") {
             app.say(format_args!("Waiting for service {name}"))?;
         }
         let ids = services.iter().map(|(id, _)| id.as_str());
         let others: Vec<&str> = ids.filter(|other| other != id).collect();
-        watch(app, id, Goal::Update, quiet, &others).await?;
+        watch(app, id, Goal::Update, matches, &others).await?;
     }
     Ok(())
 }
 
 /// The wait for one service, which also ends with the failures of `others`.
-async fn watch(app: &mut App, service: &str, goal: Goal, quiet: bool, others: &[&str]) -> Outcome {
-    let (mut reducer, mut polls) = (Reducer::new(service, goal), 0);
+async fn watch(
+    app: &mut App,
+    service: &str,
+    goal: Goal,
+    matches: &Matches,
+    others: &[&str],
+) -> Outcome {
+    let mut reducer = Reducer::new(service, goal, deadline(matches));
+    let (quiet, mut polls) = (matches.on("quiet"), 0);
     let mut screen = Screen::new(app.terminal.screen);
     // One listener for the whole wait, so that an interrupt during a request is not missed.
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -93,7 +116,7 @@ async fn failures(app: &App, ids: &[&str]) -> Result<Vec<CliError>, CliError> {
     let (mut services, mut errors) = (failed(app, ids).await?, Vec::new());
     services.sort_by_key(|service| ids.iter().position(|id| *id == service.id));
     for Service { id, .. } in services {
-        let mut reducer = Reducer::new(&id, Goal::Update);
+        let mut reducer = Reducer::new(&id, Goal::Update, i64::MAX);
         errors.extend(poll(app, &id, &mut reducer, &mut Vec::new()).await.err());
     }
     Ok(errors)

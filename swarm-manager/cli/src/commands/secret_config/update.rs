@@ -15,6 +15,7 @@ pub(super) fn flags() -> Vec<Flag> {
     let detach = "Exit immediately instead of waiting for the services to converge";
     vec![
         flag("detach", Kind::Bool, detach).short('d'),
+        wait::PROGRESS_DEADLINE,
         flag("quiet", Kind::Bool, "Suppress progress output").short('q'),
     ]
 }
@@ -44,7 +45,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches, kind: FileKind) -> Out
     }
     let mut errors = Vec::new();
     for service in rotation.services.iter().filter(|it| !it.job) {
-        let waited = wait::for_service(app, &service.id, matches.on("quiet")).await;
+        let waited = wait::for_service(app, &service.id, matches).await;
         errors.extend(waited.err().map(|source| CliError::Target {
             target: service.name.clone(),
             source: Box::new(source),

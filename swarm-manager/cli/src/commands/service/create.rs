@@ -48,7 +48,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if matches.on("detach") {
         return Ok(());
     }
-    wait::for_service(app, &created.id, matches.on("quiet")).await
+    wait::for_service(app, &created.id, matches).await
 }
 
 /// The specification of a new service, with networks by the names that the user wrote. The stock

@@ -8,7 +8,7 @@ use crate::flags::{Flag, Matches};
 use crate::values::go;
 
 pub(super) fn flags() -> Vec<Flag> {
-    vec![DETACH]
+    vec![DETACH, wait::PROGRESS_DEADLINE]
 }
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
@@ -26,7 +26,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     }
     if !matches.on("detach") {
         for service in scaled {
-            if let Err(error) = wait::for_service(app, service, false).await {
+            if let Err(error) = wait::for_service(app, service, matches).await {
                 errors.push(about(service, error));
             }
         }

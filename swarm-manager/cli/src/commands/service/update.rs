@@ -53,7 +53,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
 
 /// A rollback restores the whole previous specification, so it takes no other changes.
 fn check_rollback(matches: &Matches) -> Result<(), CliError> {
-    let alone = |given: &str| matches!(given, "rollback" | "detach" | "quiet");
+    let alone =
+        |given: &str| matches!(given, "rollback" | "detach" | "progress-deadline" | "quiet");
     if matches.on("rollback") && !matches.given().all(alone) {
         return Err(CliError::refused(
             "other flags may not be combined with --rollback",
@@ -86,13 +87,13 @@ async fn finish(app: &mut App, matches: &Matches, sent: &Service, is_rollback: b
         return Ok(());
     }
     if is_rollback {
-        return wait::for_rollback(app, name, matches.on("quiet")).await;
+        return wait::for_rollback(app, name, matches).await;
     }
-    wait::for_service(app, name, matches.on("quiet")).await
+    wait::for_service(app, name, matches).await
 }
 
 pub(super) fn rollback_flags() -> Vec<Flag> {
-    vec![QUIET, DETACH]
+    vec![QUIET, DETACH, wait::PROGRESS_DEADLINE]
 }
 
 pub(super) async fn rollback(app: &mut App, matches: &Matches) -> Outcome {

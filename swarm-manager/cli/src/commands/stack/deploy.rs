@@ -54,6 +54,7 @@ pub(super) fn flags() -> Vec<Flag> {
         .short('d')
         .default("true"),
         flag("quiet", Kind::Bool, "Suppress progress output").short('q'),
+        wait::PROGRESS_DEADLINE,
         TRANSLATE,
     ]
 }
@@ -87,7 +88,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         return Ok(());
     }
     let services: Vec<_> = ids.into_iter().zip(names).collect();
-    wait::for_stack(app, &services, has_order, matches.on("quiet")).await
+    wait::for_stack(app, &services, has_order, matches).await
 }
 
 /// Warns of labels that protect traffic or data, and that the files lack.

@@ -7,7 +7,7 @@ use swarm_api::swarm::{node::Node, task::Task};
 
 use super::{checked, members};
 use crate::app::App;
-use crate::commands::wait::now;
+use crate::commands::wait::{PROGRESS_DEADLINE, deadline, now};
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::progress::stall::Stall;
@@ -26,6 +26,7 @@ pub(super) fn flags() -> Vec<Flag> {
         flag("detach", Kind::Bool, "Do not wait for stack removal")
             .short('d')
             .default("true"),
+        PROGRESS_DEADLINE,
     ]
 }
 
@@ -37,7 +38,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     for stack in &matches.args {
         let removed = remove(app, stack).await;
         match removed {
-            Ok(()) if !matches.on("detach") => wait(app, stack).await?,
+            Ok(()) if !matches.on("detach") => wait(app, stack, deadline(matches)).await?,
             Ok(()) => {}
             Err(error) => errors.push(error),
         }
@@ -98,7 +99,7 @@ pub(super) async fn remove_object(
 }
 
 /// Waits until all tasks of the stack have ended, or only nodes that are down have some.
-async fn wait(app: &App, stack: &str) -> Outcome {
+async fn wait(app: &App, stack: &str, deadline: i64) -> Outcome {
     let (wanted, mut stall) = (members(stack, []), Stall::default());
     loop {
         let mut tasks: Vec<Task> = app.client.get("/tasks", &[("filters", &wanted)]).await?;
@@ -108,7 +109,7 @@ async fn wait(app: &App, stack: &str) -> Outcome {
         }
         let nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
         let awaited = (nodes.iter()).filter(|node| tasks.iter().any(|it| it.node_id == node.id));
-        if let Some(names) = stall.down_nodes(awaited, now(app)) {
+        if let Some(names) = stall.down_nodes(awaited, now(app), deadline) {
             return Err(CliError::refused(format!(
                 "stack {stack} is removed, but its tasks may still run on nodes that are down: {names}. They stop when the nodes return"
             )));

@@ -8,7 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{ca_flags, fetch, merge_ca, token};
 use crate::BINARY;
 use crate::app::App;
-use crate::commands::wait::{draw, now};
+use crate::commands::wait::{PROGRESS_DEADLINE, deadline, draw, now};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::progress::{Line, Screen, Verdict, rotation, stall::Stall};
@@ -39,6 +39,7 @@ pub(super) fn flags() -> Vec<Flag> {
             "Exit immediately instead of waiting for the root rotation to converge",
         )
         .short('d'),
+        PROGRESS_DEADLINE,
         flag("quiet", Kind::Bool, "Suppress progress output").short('q'),
     ]);
     flags
@@ -47,7 +48,7 @@ pub(super) fn flags() -> Vec<Flag> {
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let mut swarm = fetch(app).await?;
     if !matches.on("rotate") {
-        for name in ["ca-cert", "ca-key", "cert-expiry"] {
+        for name in ["ca-cert", "ca-key", "cert-expiry", "progress-deadline"] {
             if matches.changed(name) {
                 return Err(CliError::refused(format!(
                     "`--{name}` flag requires the `--rotate` flag to update the CA"
@@ -63,7 +64,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         return Ok(());
     }
     let quiet = matches.on("quiet");
-    wait(app, quiet).await?;
+    wait(app, quiet, deadline(matches)).await?;
     if quiet {
         return Ok(());
     }
@@ -94,7 +95,7 @@ fn rotate(swarm: &mut Swarm, matches: &Matches) {
 
 /// Waits until no rotation is in progress and every node trusts the cluster's root, the user
 /// interrupts, or only nodes that are down are left.
-async fn wait(app: &mut App, quiet: bool) -> Outcome {
+async fn wait(app: &mut App, quiet: bool, deadline: i64) -> Outcome {
     let mut screen = Screen::new(app.terminal.screen);
     let mut stall = Stall::default();
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -103,7 +104,7 @@ async fn wait(app: &mut App, quiet: bool) -> Outcome {
     }
     loop {
         let (lines, verdict) = tokio::select! {
-            polled = poll(app, &mut stall) => polled?,
+            polled = poll(app, &mut stall, deadline) => polled?,
             _ = interrupt.recv() => return interrupted(app, quiet),
         };
         if !quiet {
@@ -119,10 +120,14 @@ async fn wait(app: &mut App, quiet: bool) -> Outcome {
     }
 }
 
-async fn poll(app: &App, stall: &mut Stall) -> Result<(Vec<Line>, Verdict), CliError> {
+async fn poll(
+    app: &App,
+    stall: &mut Stall,
+    deadline: i64,
+) -> Result<(Vec<Line>, Verdict), CliError> {
     let swarm: Swarm = app.client.get("/swarm", &[]).await?;
     let nodes: Vec<_> = app.client.get("/nodes", &[]).await?;
-    if let Some(names) = stall.down_nodes(rotation::awaited(&swarm, &nodes), now(app)) {
+    if let Some(names) = stall.down_nodes(rotation::awaited(&swarm, &nodes), now(app), deadline) {
         return Err(CliError::refused(format!(
             "the rotation waits for nodes that are down: {names}. It goes on when they return, or after `{BINARY} node rm`"
         )));

@@ -12,6 +12,7 @@ use super::spec_fields::{
 };
 use super::{edits, health};
 use crate::commands::service::{DETACH, QUIET};
+use crate::commands::wait::PROGRESS_DEADLINE;
 use crate::error::Outcome;
 use crate::flags::{Flag, Kind, flag};
 
@@ -148,6 +149,7 @@ fn rows() -> Vec<Row> {
             flag("publish-add", Kind::Port, "Add or update a published port"),
             flag("publish-rm", Kind::Port, "Remove a published port by its target port"),
         ], |s| &mut endpoint(s).ports, edits::ports),
+        option(PROGRESS_DEADLINE),
         option(QUIET),
         field(flag("read-only", Kind::Bool, "Mount the container's root filesystem as read only"), |s| &mut container(s).read_only),
         both([flag("replicas", Kind::Uint, "Number of tasks")], edits::replicas),

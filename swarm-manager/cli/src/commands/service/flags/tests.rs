@@ -500,6 +500,7 @@ fn sample(flag: &Flag) -> Option<&'static str> {
         "dry-run",
         "mode",
         "no-resolve-image",
+        "progress-deadline",
         "quiet",
         "rollback",
         "with-registry-auth",
