@@ -4,6 +4,7 @@ use std::{
     fs,
     io::{self, Write as _},
     net::TcpStream,
+    path::Path,
     process::Command,
     time::Duration,
 };
@@ -48,10 +49,17 @@ fn until_metrics(swarm: &Swarm, wanted: &[&str]) -> String {
 
 /// Checks the alerts that fire when the metrics have stayed the same for an hour.
 fn check_alerts(swarm: &Swarm, metrics: &str, expected: &[&str]) {
+    check_growing(swarm.lab.directory(), metrics, 0, expected);
+}
+
+/// The same with counters that grow by `step` in each minute.
+fn check_growing(directory: &Path, metrics: &str, step: u32, expected: &[&str]) {
     let samples = metrics.lines().filter(|line| !line.starts_with('#'));
     let series = samples.filter_map(|line| line.rsplit_once(' '));
-    let series =
-        series.map(|(name, value)| json!({"series": name, "values": format!("{value}+0x60")}));
+    let series = series.map(|(name, value)| {
+        let step = if name.contains("_total{") { step } else { 0 };
+        json!({"series": name, "values": format!("{value}+{step}x60")})
+    });
     let alert = |labels| json!({"labels": format!("{{{labels}}}"), "value": 1});
     let test = json!({
         "rule_files": [format!("{MONITORING}/alerts.yml")],
@@ -65,7 +73,7 @@ fn check_alerts(swarm: &Swarm, metrics: &str, expected: &[&str]) {
             }],
         }],
     });
-    let file = swarm.lab.directory().join("alerts-test.yml");
+    let file = directory.join("alerts-test.yml");
     fs::write(&file, test.to_string()).unwrap();
     let mut promtool = Command::new("promtool");
     let tested = promtool.args(["test", "rules"]).arg(file).output().unwrap();
@@ -127,7 +135,43 @@ fn a_failed_job_and_a_lost_quorum_fire_alerts_and_finished_tasks_do_not() {
     let manager = Pid::from_raw(swarm.lab.host(2).manager_pid().unwrap());
     swarm.lab.host_mut(2).kill_agent().unwrap();
     kill(manager, Signal::SIGKILL).unwrap();
-    let lost = [r#"swarm_problems{kind="quorum",severity="error"} 1"#];
+    let lost = [
+        r#"swarm_problems{kind="quorum",severity="error"} 1"#,
+        "swarm_manager_leader 0",
+    ];
     let alert = r#"alertname="SwarmHasErrors",kind="quorum",severity="critical""#;
-    check_alerts(&swarm, &until_metrics(&swarm, &lost), &[alert]);
+    let leaderless = r#"alertname="SwarmHasNoLeader",severity="critical""#;
+    check_alerts(&swarm, &until_metrics(&swarm, &lost), &[alert, leaderless]);
+}
+
+#[test]
+fn the_alerts_of_release_0_4_fire_under_their_names_and_labels() {
+    let metrics = r#"swarm_problems{kind="quorum",severity="error"} 0
+swarm_manager_leader 0
+swarm_manager_nodes{state="down"} 1
+swarm_service_tasks_desired{service="web"} 2
+swarm_service_tasks_running{service="web"} 1
+swarm_service_refused_total{service="web"} 0
+swarm_service_ejected{service="web",task="web.1"} 1
+swarm_datapath_map_entries{instance="a",map="peers"} 95
+swarm_datapath_map_capacity{instance="a",map="peers"} 100
+swarm_datapath_dropped_packets_total{instance="a",reason="UnknownPeer"} 0
+swarm_traffic_dropped_packets_total{source="web",source_kind="service",destination="db",reason="Policy"} 0
+swarm_raft_last_index{instance="a"} 2000
+swarm_raft_applied_index{instance="a"} 1
+swarm_measured{instance="a",part="tasks"} 0"#;
+    let expected = [
+        r#"alertname="SwarmHasNoLeader",severity="critical""#,
+        r#"alertname="SwarmNodeIsDown",severity="warning",state="down""#,
+        r#"alertname="SwarmServiceMissesTasks",severity="warning",service="web""#,
+        r#"alertname="SwarmServiceRefusesConnections",severity="critical",service="web""#,
+        r#"alertname="SwarmTaskIsEjected",severity="warning",service="web",task="web.1""#,
+        r#"alertname="SwarmDataPathMapIsFull",severity="warning",instance="a",map="peers""#,
+        r#"alertname="SwarmDataPathDropsPackets",severity="warning",instance="a",reason="UnknownPeer""#,
+        r#"alertname="SwarmPolicyBlocksService",severity="warning",source="web",destination="db""#,
+        r#"alertname="SwarmManagerIsBehind",severity="warning",instance="a""#,
+        r#"alertname="SwarmNodeIsNotMeasured",severity="warning",instance="a",part="tasks""#,
+    ];
+    let lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    check_growing(lab.directory(), metrics, 600, &expected);
 }
