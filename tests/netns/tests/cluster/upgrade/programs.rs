@@ -3,6 +3,8 @@
 //! `programs.txt` beside this file has the steps. `tests/releases/VERSION/programs.txt` has those
 //! that succeeded with that release, each followed by the facts of its output after tabs. Today's
 //! build must pass the same steps with at least these facts.
+//!
+//! `outcomes.txt` has programs for three hosts, with what they must bring about.
 
 use std::{
     collections::BTreeSet,
@@ -10,11 +12,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use anyhow::ensure;
 use serde_json::Value;
 use swarm_testkit::{
     lab::{Lab, Plan},
     netns::run,
+    wait,
 };
+use swarm_tests_netns::CONVERGE_TIMEOUT;
 
 /// Names the version that the binaries under test are recorded as.
 const RECORD: &str = "SWARM_TEST_RECORD";
@@ -22,6 +27,9 @@ const PRELUDE: &str = r#"
 swarm() { "$MANAGER" -H "$DOCKER_HOST" "$@"; }
 api() { curl -sS --fail-with-body --unix-socket "${DOCKER_HOST#unix://}" -X "$1" \
     -H 'Content-Type: application/json' "http://engine$2" ${3:+--data "$3"}; }
+create() { swarm service create -q --update-monitor 1ms --stop-grace-period 1s "$@"; }
+nodes() { swarm service ps --format '{{.Node}} {{.CurrentState}}' "$1" | awk '/Running/ {print $1}' | sort; }
+inside() { service=$1; shift; swarm service exec "$service" sh -c "$*"; }
 "#;
 
 type Facts = BTreeSet<String>;
@@ -32,17 +40,28 @@ struct Shell {
 }
 
 impl Shell {
-    fn start() -> Self {
-        let plan = Plan::from_environment(1).unwrap();
+    fn start(hosts: usize) -> Self {
+        let plan = Plan::from_environment(hosts).unwrap();
         let mut lab = Lab::start(&plan).unwrap();
-        let host = lab.host_mut(1);
-        host.set_variable("SWARM_METRICS_ADDR", "127.0.0.1:9323");
-        host.spawn_agent().unwrap();
+        for host in lab.hosts_mut() {
+            host.set_variable("SWARM_METRICS_ADDR", "127.0.0.1:9323");
+            if hosts > 1 {
+                host.set_variable("SWARM_TLS_ADDR", "0.0.0.0:2376");
+            }
+            host.spawn_agent().unwrap();
+        }
         Self { lab, plan }
     }
 
     fn output(&self, line: &str) -> anyhow::Result<String> {
         let (host, directory) = (self.lab.host(1), self.lab.directory());
+        let others = (1..).zip(self.lab.hosts()).flat_map(|(number, host)| {
+            let socket = format!("unix://{}", host.socket().display());
+            [
+                (format!("HOST{number}"), socket),
+                (format!("ADDRESS{number}"), host.ip().to_string()),
+            ]
+        });
         run(host
             .netns()
             .command("sh")
@@ -53,6 +72,7 @@ impl Shell {
             .env("DOCKER_HOST", format!("unix://{}", host.socket().display()))
             .env("IMAGE", self.lab.web_image())
             .env("ADDRESS", host.ip().to_string())
+            .envs(others)
             .env("BPFFS", host.bpffs())
             .env("no_proxy", "*"))
     }
@@ -129,7 +149,7 @@ fn flags(help: &str) -> Facts {
 }
 
 fn record(file: &Path) {
-    let shell = Shell::start();
+    let shell = Shell::start(1);
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/cluster/upgrade/programs.txt"
@@ -156,7 +176,7 @@ fn record(file: &Path) {
 
 /// Returns the steps that fail, or lack a fact.
 fn replay(file: &PathBuf) -> Vec<String> {
-    let (shell, text) = (Shell::start(), fs::read_to_string(file).unwrap());
+    let (shell, text) = (Shell::start(1), fs::read_to_string(file).unwrap());
     let broken = text.lines().filter_map(|line| {
         let mut columns = line.split('\t');
         let step = columns.next()?;
@@ -199,4 +219,23 @@ fn the_recorded_programs_of_every_release_still_work() {
     assert!(!files.is_empty());
     let broken: String = files.into_iter().flat_map(replay).collect();
     assert!(broken.is_empty(), "{broken}");
+}
+
+#[test]
+fn the_programs_of_release_0_4_have_their_outcomes_on_three_hosts() {
+    let shell = Shell::start(3);
+    let steps = include_str!("outcomes.txt").lines();
+    for step in steps.filter(|it| !it.is_empty() && !it.starts_with('#')) {
+        let Some((line, expected)) = step.split_once(" => ") else {
+            shell.output(step).expect(step);
+            continue;
+        };
+        let outcome = || {
+            let printed = shell.output(line)?;
+            let words = printed.split_whitespace();
+            ensure!(words.eq(expected.split_whitespace()), "{printed}");
+            Ok(())
+        };
+        wait::until(step, CONVERGE_TIMEOUT, outcome).unwrap();
+    }
 }
