@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 
 use crate::{
-    lab::{Lab, Layer, Start, busybox, copy_with_libraries, write_script},
+    lab::{Lab, Layer, Start, busybox, copy_from_with_libraries, find_binary, write_script},
     netns::run,
 };
 
@@ -89,7 +89,11 @@ fn push_one(
 
 /// Copies binaries of PostgreSQL with everything that they load. Returns their directory.
 pub fn copy_postgres(root: &Path, programs: &[&str]) -> anyhow::Result<PathBuf> {
-    let installed = newest("/usr/lib/postgresql")?;
+    // TOP/usr/lib/postgresql/VERSION/bin, where set-up has unpacked the packages below TOP.
+    let found = find_binary("pg_amcheck")?.canonicalize()?;
+    let top = found.ancestors().nth(6).context("not Debian's layout")?;
+    let installed = found.ancestors().nth(2).context("not Debian's layout")?;
+    let installed = installed.strip_prefix(top)?;
     let mut files: Vec<_> = programs
         .iter()
         .map(|name| installed.join("bin").join(name))
@@ -100,21 +104,13 @@ pub fn copy_postgres(root: &Path, programs: &[&str]) -> anyhow::Result<PathBuf> 
             .context("a directory for each version")?;
         let modules = ["plpgsql.so", "amcheck.so", "dict_snowball.so"];
         files.extend(modules.map(|name| installed.join("lib").join(name)));
-        files.push(Path::new("/usr/share/postgresql").join(version));
+        files.push(Path::new("usr/share/postgresql").join(version));
         let data = root.join("var/lib/postgresql");
         fs::create_dir_all(&data)?;
         run(Command::new("chmod").arg("1777").arg(data))?;
     }
     if !files.is_empty() {
-        copy_with_libraries(root, files)?;
+        copy_from_with_libraries(top, root, files)?;
     }
-    Ok(installed.join("bin"))
-}
-
-/// The last entry of a directory.
-fn newest(directory: &str) -> anyhow::Result<PathBuf> {
-    let entries =
-        fs::read_dir(directory).context("PostgreSQL is installed by `cargo xtask test`")?;
-    let entries = entries.filter_map(Result::ok).map(|entry| entry.path());
-    entries.max().context("no version of PostgreSQL")
+    Ok(Path::new("/").join(installed).join("bin"))
 }

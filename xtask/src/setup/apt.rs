@@ -16,20 +16,30 @@ use crate::{
     workspace,
 };
 
-/// Debian's policy file for services. While packages are installed it forbids to start any: demo
-/// and tests start their own containerd and registry, and no package should open a port on this
-/// machine.
-const POLICY: &str = "/usr/sbin/policy-rc.d";
-
-/// Installs packages from the machine's own sources. Starts no service, and removes no package.
+/// Installs packages from the machine's own sources, and removes or upgrades none of them. A
+/// package that enables a service must be unpacked instead.
 pub(crate) fn install(packages: &[&str]) -> anyhow::Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
-    let _quiet = NoServices::declare()?;
     update();
     let words = ["install", "--yes", "--no-install-recommends", "--no-remove"];
-    output(apt_get(&[], &words).args(packages)).map(drop)
+    output(apt_get(&[], &words).arg("--no-upgrade").args(packages)).map(drop)
+}
+
+/// The direct dependencies of a package of the machine's own sources.
+pub(super) fn dependencies(package: &str) -> anyhow::Result<Vec<String>> {
+    update();
+    dependencies_with(&[], package)
+}
+
+fn dependencies_with(options: &[String], package: &str) -> anyhow::Result<Vec<String>> {
+    let words = ["depends", "--important", package];
+    let text = output(command("apt-cache").args(options).args(words))?;
+    let found = text
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("Depends: "));
+    Ok(found.map(str::to_owned).collect())
 }
 
 /// Keeps a binary below `target/tools`, from the first of these packages that has it.
@@ -108,34 +118,6 @@ fn apt_get(options: &[String], words: &[&str]) -> Command {
     apt
 }
 
-/// Forbids services to start as long as it lives. A policy file of the machine is left as it is.
-#[derive(Debug)]
-struct NoServices {
-    ours: bool,
-}
-
-impl NoServices {
-    fn declare() -> anyhow::Result<Self> {
-        use std::os::unix::fs::PermissionsExt as _;
-        if Path::new(POLICY).exists() {
-            return Ok(Self { ours: false });
-        }
-        fs::write(POLICY, "#!/bin/sh\nexit 101\n").context(POLICY)?;
-        fs::set_permissions(POLICY, fs::Permissions::from_mode(0o755))?;
-        Ok(Self { ours: true })
-    }
-}
-
-impl Drop for NoServices {
-    fn drop(&mut self) {
-        if self.ours
-            && let Err(error) = fs::remove_file(POLICY)
-        {
-            println!("could not remove {POLICY}: {error}");
-        }
-    }
-}
-
 /// A package source used once and from a directory of its own: the machine's sources, lists and
 /// pins stay as they are.
 #[derive(Debug)]
@@ -196,15 +178,7 @@ impl PrivateSource {
 
     /// The packages that a package depends on.
     pub(crate) fn dependencies(&self, package: &str) -> anyhow::Result<Vec<String>> {
-        let text = output(command("apt-cache").args(self.options()).args([
-            "depends",
-            "--important",
-            package,
-        ]))?;
-        let found = text
-            .lines()
-            .filter_map(|line| line.trim().strip_prefix("Depends: "));
-        Ok(found.map(str::to_owned).collect())
+        dependencies_with(&self.options(), package)
     }
 
     /// Unpacks one package into a directory and installs nothing.

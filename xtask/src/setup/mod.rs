@@ -1,5 +1,6 @@
 //! Set-up: installs the tools that a job needs and the machine lacks, and no others. Where they
-//! are all there, it needs neither root nor apt. The machine's package sources are never changed.
+//! are all there, it needs neither root nor apt. It changes neither the machine's package sources
+//! nor its policies, and enables no service.
 
 pub(crate) mod apt;
 mod bpf_linker;
@@ -13,7 +14,9 @@ mod packages;
 pub(crate) mod page;
 mod python;
 mod rust_src;
+mod stale_policy;
 pub(crate) mod third_party;
+mod unpacked;
 
 use std::thread;
 
@@ -73,6 +76,7 @@ pub(crate) fn run_and_start_building(needs: &[Need]) -> anyhow::Result<()> {
 
 fn run_beside(needs: &[Need], build: fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let needs = &[needs, &[Need::Build]].concat();
+    stale_policy::remove()?;
     packages::check(needs)?;
     conda::check(needs)?;
     phase("set-up", || {

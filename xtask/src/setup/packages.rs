@@ -3,8 +3,8 @@
 
 use anyhow::{bail, ensure};
 
-use self::Source::{Install, Unpack};
-use super::{Need, apt, machine};
+use self::Source::{Install, Tree, Unpack};
+use super::{Need, apt, machine, unpacked};
 use crate::process;
 
 /// Names of packages, with spaces between them.
@@ -14,6 +14,8 @@ enum Source {
     /// Only the binary is kept, below `target/tools`, from the first of these that exists.
     /// Installed, the package would enable a daemon or replace another package.
     Unpack(&'static str),
+    /// A package with a service, of which more than one binary or its libraries are needed.
+    Tree(&'static str),
 }
 
 /// Who needs it, its binary, its source and its purpose.
@@ -26,16 +28,16 @@ const TOOLS: &[Tool] = &[
     (Need::Dist, "strip", Install("binutils"), "stripping the binaries"),
     (Need::Dist, "dpkg-deb", Install("dpkg"), "the .deb"),
     (Need::Dist, "rpmbuild", Install("rpm"), "the .rpm"),
-    (Need::Lab, "containerd", Install("containerd"), "running containers"),
+    (Need::Lab, "containerd", Tree("containerd"), "running containers"),
     (Need::Lab, "runc", Install("runc"), "running containers"),
-    (Need::Lab, "docker-registry", Install("docker-registry"), "the lab's registry"),
+    (Need::Lab, "docker-registry", Tree("docker-registry"), "the lab's registry"),
     (Need::Lab, "ip", Install("iproute2"), "the lab's network"),
     (Need::Lab, "ethtool", Install("ethtool"), "offload settings"),
     (Need::Lab, "curl", Install("curl"), "HTTP requests"),
     (Need::Lab, "nsenter", Install("util-linux"), "entering namespaces"),
-    (Need::Test, "pg_ctlcluster", Install("postgresql"), "the walkthrough's database"),
-    (Need::Test, "mkfs.ext4", Install("e2fsprogs"), "moves between file systems"),
-    (Need::Test, "mkfs.xfs", Install("xfsprogs"), "moves between file systems"),
+    (Need::Test, "pg_amcheck", Tree("postgresql"), "the walkthrough's database"),
+    (Need::Test, "mkfs.ext4", Tree("e2fsprogs"), "moves between file systems"),
+    (Need::Test, "mkfs.xfs", Tree("xfsprogs"), "moves between file systems"),
     (Need::Test, "mkfs.btrfs", Install("btrfs-progs"), "moves between file systems"),
     (Need::Test, "nft", Install("nftables"), "partitions and host firewalls"),
     (Need::Test, "tcpdump", Install("tcpdump"), "reading captures"),
@@ -45,7 +47,7 @@ const TOOLS: &[Tool] = &[
     (Need::Test, "zstd", Install("zstd"), "compressed archives"),
     (Need::Test, "bzip2", Install("bzip2"), "compressed archives"),
     (Need::Test, "xz", Install("xz-utils"), "compressed archives"),
-    (Need::ThirdParty, "keepalived", Install("keepalived"), "a floating address"),
+    (Need::ThirdParty, "keepalived", Tree("keepalived"), "a floating address"),
     (Need::ThirdParty, "pip3", Install("python3-pip"), "Testcontainers and Ansible"),
     (Need::ThirdParty, "openssl", Install("openssl"), "a server's certificate"),
     (Need::ThirdParty, "ssh", Install("openssh-client"), "clients on another machine"),
@@ -92,7 +94,7 @@ pub(super) fn check(needs: &[Need]) -> anyhow::Result<()> {
     } else {
         return Ok(());
     };
-    let line = |(_, binary, Install(names) | Unpack(names), purpose): &Tool| {
+    let line = |(_, binary, Install(names) | Unpack(names) | Tree(names), purpose): &Tool| {
         format!("  {binary}, for {purpose} (apt: {names})")
     };
     let lines: Vec<_> = missing.iter().map(line).collect();
@@ -108,6 +110,7 @@ pub(super) fn ensure(needs: &[Need]) -> anyhow::Result<()> {
                 packages.extend(names.split(' '));
             }
             Unpack(names) => apt::keep_binary(names, binary)?,
+            Tree(name) => unpacked::keep(name, binary)?,
         }
     }
     apt::install(&packages)?;

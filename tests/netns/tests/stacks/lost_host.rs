@@ -96,7 +96,7 @@ impl<'s> Guide<'s> {
 }
 
 fn check_indexes(swarm: &Swarm) {
-    let script = "exec $(ls /usr/lib/postgresql/*/bin/pg_amcheck | tail -1) -U postgres --install-missing --heapallindexed postgres";
+    let script = "exec pg_amcheck -U postgres --install-missing --heapallindexed postgres";
     let mut check = swarm.lab.client().command("sh");
     check
         .env("PGHOST", swarm.lab.free_ip().to_string())

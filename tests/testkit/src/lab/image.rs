@@ -166,8 +166,18 @@ pub fn write_script(root: &Path, path: &str, text: &str) -> anyhow::Result<()> {
 }
 
 /// Copies files of this machine to the same paths below `root`, with the libraries that they load.
-pub fn copy_with_libraries(root: &Path, mut files: Vec<PathBuf>) -> anyhow::Result<()> {
-    let listed = run(Command::new("ldd").args(files.iter().filter(|file| file.is_file())))?;
+pub fn copy_with_libraries(root: &Path, files: Vec<PathBuf>) -> anyhow::Result<()> {
+    copy_from_with_libraries(Path::new("/"), root, files)
+}
+
+/// The same, where relative paths are below `top` and keep their places in the image.
+pub fn copy_from_with_libraries(
+    top: &Path,
+    root: &Path,
+    mut files: Vec<PathBuf>,
+) -> anyhow::Result<()> {
+    let binaries = files.iter().map(|file| top.join(file));
+    let listed = run(Command::new("ldd").args(binaries.filter(|file| file.is_file())))?;
     let libraries = listed.split_whitespace();
     let libraries = libraries.filter(|word| word.starts_with('/') && !word.ends_with(':'));
     files.extend(libraries.map(PathBuf::from));
@@ -175,7 +185,7 @@ pub fn copy_with_libraries(root: &Path, mut files: Vec<PathBuf>) -> anyhow::Resu
     files.dedup();
     let mut copy = Command::new("cp");
     copy.args(["--recursive", "--dereference", "--parents"]);
-    run(copy.args(files).arg(root)).map(drop)
+    run(copy.current_dir(top).args(files).arg(root)).map(drop)
 }
 
 /// Where a binary is on `PATH`, to which xtask adds the tools that it does not install.

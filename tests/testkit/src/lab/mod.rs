@@ -39,7 +39,10 @@ pub use self::{
     disk::Disk,
     dockerd::Dockerd,
     host::Host,
-    image::{Layer, Start, busybox, copy_with_libraries, find_binary, write_script},
+    image::{
+        Layer, Start, busybox, copy_from_with_libraries, copy_with_libraries, find_binary,
+        write_script,
+    },
     network::ipv6_of,
     provider::Shape,
     registry_proxy::{RegistryFault, RegistryProxy},
