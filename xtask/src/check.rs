@@ -129,7 +129,7 @@ fn buildable(packages: Vec<Package>, unbuildable: &[Package]) -> Vec<Package> {
 /// Cargo for some crates. An empty file stands for the eBPF object where none can be linked.
 fn cargo(verb: &[&str], packages: &[Package]) -> anyhow::Result<Command> {
     let mut cargo = process::cargo();
-    cargo.args(verb);
+    cargo.args(verb).env("CARGO_INCREMENTAL", "1");
     for package in packages {
         cargo.args(["--package", &package.name]);
     }
