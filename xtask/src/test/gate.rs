@@ -54,7 +54,7 @@ pub(super) fn filter() -> anyhow::Result<String> {
     Ok(format!("binary_id(={HOSTS_BINARY}) & ({names})"))
 }
 
-/// The tests of `main` and of the list.
+/// The tests of nextest's default filter and of the list.
 fn tests_of_gate(built: &Tests) -> anyhow::Result<BTreeSet<TestId>> {
     let (main, others) = (built.matching("default()")?, built.matching(&filter()?)?);
     join(main, &others, &listed(&read(HOSTS)?))
@@ -68,7 +68,10 @@ fn join(
     for test in listed {
         let name = &test.name;
         ensure!(existing.contains(test), "{HOSTS}: there is no test {name}");
-        ensure!(main.insert(test.clone()), "{HOSTS}: {name} is in `main`");
+        ensure!(
+            main.insert(test.clone()),
+            "{HOSTS}: {name} is in the default filter"
+        );
     }
     Ok(main)
 }
@@ -164,11 +167,11 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_test_must_exist_and_be_outside_main() {
+    fn a_listed_test_must_exist_and_be_outside_the_default_filter() {
         let (one, none) = (listed("# data\none"), BTreeSet::new());
         let error = |main, existing| join(main, existing, &one).unwrap_err().to_string();
         assert!(error(none.clone(), &none).ends_with("there is no test one"));
-        assert!(error(one.clone(), &one).ends_with("one is in `main`"));
+        assert!(error(one.clone(), &one).ends_with("one is in the default filter"));
         assert_eq!(join(none.clone(), &one, &one).unwrap(), one);
     }
 

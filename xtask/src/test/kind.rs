@@ -8,8 +8,8 @@ use clap::ValueEnum;
 use super::gate;
 use crate::{crates, setup::Need};
 
-/// The crates that [`Kind::Main`] does not build, beside [`PACKAGES`].
-const NOT_MAIN: [&str; 4] = [
+/// The crates that [`Kind::Gate`] does not build, beside [`PACKAGES`].
+const NOT_GATE: [&str; 4] = [
     "swarm-tests-bench",
     "swarm-tests-fuzz",
     "swarm-tests-machines",
@@ -20,6 +20,8 @@ const HOSTS: &str = "swarm-tests-netns";
 const TESTKIT: &str = "swarm-testkit";
 const BPF: &str = "swarm-tests-bpf";
 const SIM: &str = "swarm-tests-sim";
+/// The crates of which [`Kind::Main`] runs all tests. Each further one costs a first run its build.
+const MAIN: [&str; 3] = ["swarm-agent-core", "swarm-manager-core", BPF];
 /// The needs of the tests on whole hosts. Those of the packages do without the first.
 const EVERYTHING: &[Need] = &[
     Need::Buildkitd,
@@ -35,9 +37,9 @@ const EVERYTHING: &[Need] = &[
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
-    /// unit, bpf, 40 seeds of sim, and the walkthrough with the main paths on whole hosts
+    /// Both cores, bpf, and the walkthrough on three hosts
     Main,
-    /// The gate's list of further tests on whole hosts, and the check of its budget
+    /// The rest of unit, 40 seeds of sim, a list of tests on whole hosts, and the gate's budget
     Gate,
     /// The release tier: the next six kinds
     Full,
@@ -95,13 +97,14 @@ impl Kind {
     /// Whether the test binaries of a crate are built for it.
     pub(super) fn builds(self, name: &str) -> bool {
         match self {
+            Self::Main => MAIN.contains(&name) || name == HOSTS,
             // The gate's budget covers the tests of `main`, too.
-            Self::Main | Self::Gate => !NOT_MAIN.contains(&name) && name != PACKAGES,
+            Self::Gate => !NOT_GATE.contains(&name) && name != PACKAGES,
             Self::FullHosts => name == HOSTS,
             Self::FullSim => name != HOSTS && name != PACKAGES,
             Self::FullPackages => name == PACKAGES,
             Self::Unit | Self::FullProperties => {
-                Self::Main.builds(name) && ![HOSTS, TESTKIT, BPF, SIM].contains(&name)
+                Self::Gate.builds(name) && ![HOSTS, TESTKIT, BPF, SIM].contains(&name)
             }
             Self::Netns => [HOSTS, TESTKIT].contains(&name),
             Self::Bpf => name == BPF,
@@ -114,10 +117,12 @@ impl Kind {
 
     /// nextest's filterset among those binaries. `default()` is in `.config/nextest.toml`.
     pub(super) fn filter(self) -> anyhow::Result<String> {
-        let unbuilt = NOT_MAIN.map(|name| format!("package(={name})")).join(" | ");
+        let unbuilt = NOT_GATE.map(|name| format!("package(={name})")).join(" | ");
+        let main = MAIN.map(|name| format!("package(={name})")).join(" | ");
+        let main = format!("{main} | package(={HOSTS}) & test(/^cli::walkthrough::/)");
         Ok(match self {
-            Self::Main => "default()".to_owned(),
-            Self::Gate => gate::filter()?,
+            Self::Main => main,
+            Self::Gate => format!("default() & not ({main}) | {}", gate::filter()?),
             Self::FullHosts => format!("not default() & not ({})", gate::filter()?),
             Self::FullSim => format!("not default() | {unbuilt}"),
             Self::FullProperties => property_tests()?,
@@ -150,10 +155,13 @@ impl Kind {
                 Need::Page,
                 Need::NewClient,
             ],
-            Self::Main | Self::Unit => &[Need::Nextest, Need::Lab, Need::Test, Need::Page],
-            Self::FullSim | Self::FullProperties | Self::Bpf | Self::Kernels | Self::Containerd => {
-                &[Need::Nextest, Need::Lab, Need::Test]
-            }
+            Self::Unit => &[Need::Nextest, Need::Lab, Need::Test, Need::Page],
+            Self::Main
+            | Self::FullSim
+            | Self::FullProperties
+            | Self::Bpf
+            | Self::Kernels
+            | Self::Containerd => &[Need::Nextest, Need::Lab, Need::Test],
             Self::FullHosts | Self::Netns => EVERYTHING,
             Self::FullPackages | Self::Machines => EVERYTHING.split_at(1).1,
         }
@@ -198,7 +206,7 @@ mod tests {
     #[test]
     fn exactly_one_part_of_the_release_tier_completes_each_crate() {
         let parts = [Kind::FullHosts, Kind::FullSim, Kind::FullPackages];
-        for name in [HOSTS, TESTKIT, BPF, SIM, PACKAGES, NOT_MAIN[0], "swarm-new"] {
+        for name in [HOSTS, TESTKIT, BPF, SIM, PACKAGES, NOT_GATE[0], "swarm-new"] {
             let building = parts.iter().filter(|part| part.builds(name));
             assert_eq!(building.count(), 1, "{name}");
         }

@@ -116,7 +116,9 @@ fn prepare(kinds: &[Kind]) -> anyhow::Result<()> {
 
 /// Returns the number of tests that have passed. A kind without nextest's report counts as one.
 fn run_kind(kind: Kind, options: &Options, booted: &[Kernel]) -> anyhow::Result<usize> {
-    let build = || Tests::build(|name| kind.builds(name));
+    // The file of durations is rewritten from the list of all tests of the gate.
+    let built = if options.record { Kind::Gate } else { kind };
+    let build = || Tests::build(|name| built.builds(name));
     if kind == Kind::Lint {
         verify::run()
     } else if kind == Kind::FullLint {
@@ -139,7 +141,7 @@ fn run_nextest(kind: Kind, built: &Tests, options: &Options) -> anyhow::Result<u
     if kind == Kind::Gate && options.arguments.is_empty() && !options.record {
         gate::check(built)?;
     }
-    if matches!(kind, Kind::Main | Kind::Unit) && options.arguments.is_empty() {
+    if matches!(kind, Kind::Gate | Kind::Unit) && options.arguments.is_empty() {
         phase("tests of the web page", || {
             process::output(&mut page::npm("test"))
         })?;
@@ -184,7 +186,11 @@ fn provide(kind: Kind, tests: &mut Command) -> anyhow::Result<()> {
     if !kind.has_binaries() {
         return Ok(());
     }
-    let binaries = build::with_page(Compiler::Plain, &[])?;
+    let binaries = if kind.needs().contains(&Need::Page) {
+        build::with_page(Compiler::Plain, &[])?
+    } else {
+        build::build(Compiler::Plain, &[])?
+    };
     tests.env("SWARM_AGENT", &binaries.agent);
     tests.env("SWARM_MANAGER", &binaries.manager);
     if kind.has_packages() {
