@@ -3,6 +3,8 @@ name: CI
 
 on:
   push:
+    branches: [main]
+    tags: ["v*"]
   pull_request:
   schedule:
     - cron: "17 2 * * *"
@@ -10,6 +12,11 @@ on:
 
 permissions:
   contents: read
+
+# A new commit of a pull request ends the run of the last one.
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 defaults:
   run:
@@ -28,7 +35,7 @@ jobs:
         name: Install git, a linker and rustup
         run: |
           apt-get update -q
-          apt-get install -q -y --no-install-recommends ca-certificates curl gcc git libc6-dev
+          apt-get install -q -y --no-install-recommends ca-certificates curl gcc git libc6-dev zstd
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           curl --proto '=https' -fsS https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain none
           echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
@@ -42,6 +49,19 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - run: rustup toolchain install
+      # The cache has the dependencies' builds and the linker, and is saved once for each lock file.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cargo/bin/bpf-linker
+            ~/.cargo/registry
+            /var/cache/swarm-xtask/gate/target/*/.fingerprint
+            /var/cache/swarm-xtask/gate/target/*/build
+            /var/cache/swarm-xtask/gate/target/*/deps/lib*
+            !/var/cache/swarm-xtask/gate/target/*/deps/libswarm*
+            /var/cache/swarm-xtask/releases
+          key: gate-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml', 'tests/releases/*/source') }}
       - run: .ci/run
       - if: failure()
         run: tar -czf test-results.tar.gz -C /var/cache/swarm-xtask/gate/target test-results
@@ -51,9 +71,9 @@ jobs:
           name: results-gate
           path: test-results.tar.gz
 
-  # Each part starts on a new machine, so a missing step of the set-up fails here.
+  # Each part starts on a new machine with no tool in its cache, so a missing step of the set-up fails here.
   release-tier:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || startsWith(github.ref, 'refs/tags/v')
+    if: &daily_and_tags github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || startsWith(github.ref, 'refs/tags/v')
     strategy:
       fail-fast: false
       matrix:
@@ -61,13 +81,21 @@ jobs:
     runs-on: ubuntu-24.04
     container: *debian
     timeout-minutes: 180
-    env:
-      CARGO_INCREMENTAL: 0
     steps:
       - *toolchain
       - *history
       - *micromamba
       - run: rustup toolchain install
+      - &dependencies
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cargo/registry
+            target/debug/.fingerprint
+            target/debug/build
+            target/debug/deps/lib*
+            !target/debug/deps/libswarm*
+          key: dependencies-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       - run: cargo xtask test ${{ matrix.part }}
       # The names of tests have colons, which those of an artifact's files must not.
       - if: failure()
@@ -77,6 +105,24 @@ jobs:
         with:
           name: results-${{ matrix.part }}
           path: test-results.tar.gz
+
+  # A tag waits for the first three parts.
+  nightly:
+    if: *daily_and_tags
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(startsWith(github.ref, 'refs/tags/v') && '["advisories", "kernels", "machines"]' || '["advisories", "kernels", "machines", "containerd", "leaks", "sim", "fuzz", "soak"]') }}
+    runs-on: ubuntu-24.04
+    container: *debian
+    timeout-minutes: 360
+    steps:
+      - *toolchain
+      - *history
+      - *micromamba
+      - run: rustup toolchain install
+      - *dependencies
+      - run: .ci/nightly ${{ matrix.part }}
 
   packages:
     if: startsWith(github.ref, 'refs/tags/v')
@@ -108,7 +154,7 @@ jobs:
           if-no-files-found: error
 
   release:
-    needs: [gate, release-tier, packages]
+    needs: [gate, release-tier, nightly, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
