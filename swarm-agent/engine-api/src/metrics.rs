@@ -259,8 +259,9 @@ async fn cluster(
     membership: &Membership,
     metrics: &mut Metrics,
 ) -> Result<(), ApiError> {
-    let nodes = api.control.nodes().await?;
-    let own = nodes.iter().find(|node| node.id == membership.node_id);
+    // The alert for a missing leader needs this metric when the request fails for lack of one.
+    let nodes = api.control.nodes().await;
+    let own = (nodes.iter().flatten()).find(|node| node.id == membership.node_id);
     let leads = own.is_some_and(|node| node.manager.as_ref().is_some_and(|found| found.leader));
     metrics.one(
         Kind::Gauge,
@@ -268,7 +269,7 @@ async fn cluster(
         "Whether this manager is the leader",
         u32::from(leads),
     );
-    metrics.add_states(&nodes, &api.control.tasks(TaskScope::All).await?);
+    metrics.add_states(&nodes?, &api.control.tasks(TaskScope::All).await?);
     add_standbys(&api.control.volumes().await?, metrics);
     let services = api.control.services().await?;
     for (name, help, count) in [
@@ -329,7 +330,8 @@ fn add_services(
     );
 }
 
-/// The tasks that should run now. Docker's count for a job stays the same when it has completed.
+/// The tasks that should run now. Docker's count for a job or a one-shot service stays the same
+/// when it has completed.
 fn desired(service: &Service, count: ServiceStatus) -> u64 {
     if (service.cron.as_ref()).is_some_and(|cron| cron.running().is_none()) {
         return 0;
@@ -338,8 +340,7 @@ fn desired(service: &Service, count: ServiceStatus) -> u64 {
         ServiceMode::ReplicatedJob {
             total_completions, ..
         } => (count.desired_tasks).min(total_completions.saturating_sub(count.completed_tasks)),
-        ServiceMode::Replicated { .. } | ServiceMode::Global | ServiceMode::GlobalJob => {
-            count.desired_tasks
-        }
+        ServiceMode::Replicated { .. } => count.desired_tasks.saturating_sub(count.completed_tasks),
+        ServiceMode::Global | ServiceMode::GlobalJob => count.desired_tasks,
     }
 }

@@ -103,6 +103,7 @@ fn a_failed_job_and_a_lost_quorum_fire_alerts_and_finished_tasks_do_not() {
         &swarm,
         &[
             r#"swarm_manager_tasks_total{state="complete"} 3"#,
+            r#"swarm_service_tasks_desired{service="once"} 0"#,
             r#"swarm_service_tasks_desired{service="job"} 0"#,
             r#"swarm_service_tasks_desired{service="good"} 0"#,
             r#"swarm_cron_last_success_timestamp_seconds{service="good"} 1"#,
@@ -141,7 +142,12 @@ fn a_failed_job_and_a_lost_quorum_fire_alerts_and_finished_tasks_do_not() {
     ];
     let alert = r#"alertname="SwarmHasErrors",kind="quorum",severity="critical""#;
     let leaderless = r#"alertname="SwarmHasNoLeader",severity="critical""#;
-    check_alerts(&swarm, &until_metrics(&swarm, &lost), &[alert, leaderless]);
+    let unmeasured = r#"alertname="SwarmNodeIsNotMeasured",part="cluster",severity="warning""#;
+    check_alerts(
+        &swarm,
+        &until_metrics(&swarm, &lost),
+        &[alert, leaderless, unmeasured],
+    );
 }
 
 #[test]
