@@ -75,6 +75,7 @@ const OURS: &[&str] = &[
     "--ingress-constraint",
     "--memory-swap",
     "--memory-swappiness",
+    "--progress-deadline",
     "--translate",
     "--volume-policy",
 ];
