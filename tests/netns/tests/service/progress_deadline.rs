@@ -4,7 +4,7 @@ use swarm_tests_netns::Swarm;
 
 #[test]
 fn a_wait_for_a_missing_node_ends_at_its_progress_deadline() {
-    let swarm = Swarm::up(2).unwrap();
+    let swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let image = swarm.lab.web_image();
     let refusal = |command: &str| format!("{:#}", swarm.run(command).unwrap_err());
     let create = "service create --quiet --update-monitor=1ms";

@@ -12,7 +12,7 @@ echo groups $(id -G | tr ' ' '\n' | $b sort -nu)
 echo home $HOME
 $b awk '{for (i = 7; $i != "-"; i++); print "mount", $5, $6, $(i + 1)}' /proc/self/mountinfo
 $b stat -c 'entry %n %F %a %u:%g %t,%T' /dev /dev/* /proc /sys /etc /.dockerenv
-$b stat -c 'name file %n %F' /etc/hostname /etc/hosts /etc/mtab /etc/resolv.conf
+$b stat -c 'name file %n %A' /etc/hostname /etc/hosts /etc/mtab /etc/resolv.conf
 $b sed 's/^/limit /' /proc/self/limits
 echo oom $(cat /proc/self/oom_score_adj)
 $b mknod /dev/shm/disk b 7 0 2>/dev/null && $b head -c 0 /dev/shm/disk 2>/dev/null && echo disk opens
@@ -38,7 +38,7 @@ const ROWS: [(&str, &str); 16] = [
     ),
     ("plain", "--device /dev/zero:/dev/other:r -v /data"),
     ("numbers", "--user 1000:1000"),
-    ("numbers", "--user 1000 --group-add 1000"),
+    ("numbers", "--user 1000"),
     ("links", "--tmpfs /run"),
     ("links", "--user web --read-only"),
 ];
