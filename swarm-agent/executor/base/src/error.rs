@@ -259,6 +259,10 @@ pub enum UserError {
     NoSuchGroup { name: String },
     #[error("uids and gids must be in range 0-2147483647")]
     OutOfRange { text: String },
+    #[error(
+        "cannot add group {gid}: the image has a group named {gid} with another ID; rename that group"
+    )]
+    AmbiguousGroup { gid: u32 },
 }
 
 #[cfg(test)]

@@ -62,12 +62,18 @@ pub(crate) fn resolve(
     }
     in_range(gid)?;
     for group in groups {
-        additional_gids.push(group_id(accounts, group)?);
+        let added = group_id(accounts, group)?;
+        if added != gid && is_shadowed(accounts, added) {
+            return Err(UserError::AmbiguousGroup { gid: added });
+        }
+        additional_gids.push(added);
     }
     additional_gids.sort_unstable();
     additional_gids.dedup();
     additional_gids.retain(|additional| *additional != gid);
     additional_gids.insert(0, gid);
+    // Only the primary group is set without a lookup.
+    additional_gids.retain(|additional| !is_shadowed(accounts, *additional));
     Ok(ResolvedUser {
         uid,
         gid,
@@ -113,6 +119,17 @@ fn group_id(accounts: &Accounts, group: &str) -> Result<u32, UserError> {
         name: group.to_owned(),
     })?;
     Ok(gid)
+}
+
+/// Whether a group has this number as its name, and another ID. runc 1.1 looks supplementary IDs up
+/// as names, and would give the process that other group.
+fn is_shadowed(accounts: &Accounts, gid: u32) -> bool {
+    let number = gid.to_string();
+    accounts.group.lines().any(|line| {
+        // To runc, an ID that is missing or malformed is 0.
+        let mut fields = line.trim().split(':');
+        fields.next() == Some(&number) && fields.nth(1) != Some(&number)
+    })
 }
 
 fn groups_of<'a>(accounts: &'a Accounts, user: &'a str) -> impl Iterator<Item = u32> + 'a {
@@ -190,16 +207,18 @@ mod tests {
         let huge = "99999999999999999999";
         let image = Accounts {
             passwd: format!("1000:x:0:0\n{huge}:x:0:0\n0:x:5:5\nall:x:4294967295:1\n7up:x:8:9\n"),
-            group: format!("1000:x:0:\n{huge}:x:0:\n"),
+            group: format!("1000:x:0:\n77:x:77:\n{huge}:x:0:\n"),
         };
         let ids = |user: &str| {
-            let resolved = resolve(&image, user, &["1000".to_owned()]).ok()?;
-            Some((resolved.uid, resolved.additional_gids))
+            let resolved = resolve(&image, user, &["77".to_owned()]).ok()?;
+            Some((resolved.uid, resolved.gid, resolved.additional_gids))
         };
-        assert_eq!(ids("1000:1000"), Some((1000, vec![1000])));
-        assert_eq!(ids("1000"), Some((1000, vec![0, 1000])));
-        assert_eq!(ids("0"), Some((0, vec![0, 1000])));
-        assert_eq!(ids("7up"), Some((8, vec![9, 1000])));
+        assert_eq!(ids("1000:1000"), Some((1000, 1000, vec![77])));
+        assert_eq!(ids("1000"), Some((1000, 0, vec![0, 77])));
+        assert_eq!(ids("0"), Some((0, 0, vec![0, 77])));
+        assert_eq!(ids("7up"), Some((8, 9, vec![9, 77])));
+        let added = resolve(&image, "1:1", &["1000".to_owned()]).unwrap_err();
+        assert!(added.to_string().starts_with("cannot add group 1000"));
         for refused in [huge, &format!("1:{huge}"), "all"] {
             assert_eq!(ids(refused), None, "{refused}");
         }

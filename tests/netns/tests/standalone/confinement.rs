@@ -65,7 +65,6 @@ fn push(lab: &Lab, name: &str, change: fn(&Path)) {
 
 fn with_numbers_as_names(root: &Path) {
     fs::write(root.join("etc/passwd"), "1000:x:0:0::/:/bin/sh\n").unwrap();
-    fs::write(root.join("etc/group"), "1000:x:0:\n").unwrap();
 }
 
 fn with_links_as_mount_points(root: &Path) {
@@ -109,5 +108,15 @@ fn a_process_is_confined_as_under_dockerd() {
         differences.extend(ours.difference(&dockers).map(|it| row("ours", it)));
         differences.extend(dockers.difference(&ours).map(|it| row("Docker", it)));
     }
+    // Beside runc 1.1, dockerd gives this process root's group, so it is no reference.
+    push(&lab, "groups", |root| {
+        fs::write(root.join("etc/group"), "1000:x:0:\n").unwrap();
+    });
+    let found = facts(
+        lab.host(1),
+        &format!("{}/groups", lab.registry()),
+        "--user 1:1000",
+    );
+    assert!(found.contains("groups 1000"), "{found:?}");
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
