@@ -180,7 +180,7 @@ async fn a_layer_is_labelled_only_with_a_diff_id_that_was_verified() {
     };
     // It claims the diff IDs of an image that is unpacked already.
     put_image(&world, "mixed", |manifest, _| {
-        manifest["layers"][1] = layer.clone()
+        manifest["layers"][1] = layer.clone();
     })
     .await;
     pulled(&executor, &world.image("app:server")).await;

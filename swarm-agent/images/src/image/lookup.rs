@@ -25,7 +25,7 @@ pub fn is_in_repository(name: &str, reference: &ImageReference) -> bool {
 }
 
 /// The position of the image that has the digest in `reference`, or of the only one whose ID begins
-/// with `reference`. A pulled image is not found under the name of another repository.
+/// with `reference`. An image is not found under the name of another repository.
 pub fn by_digest(images: &[&Image], reference: &str) -> Option<usize> {
     if let Some(id) = whole_id(reference) {
         return images.iter().position(|image| has_digest(image, &id));
@@ -34,8 +34,7 @@ pub fn by_digest(images: &[&Image], reference: &str) -> Option<usize> {
         && let Some(digest) = name.digest()
     {
         return images.iter().position(|image| {
-            has_digest(image, digest)
-                && (!image.pullable || is_in_repository(&image.reference, &name))
+            has_digest(image, digest) && is_in_repository(&image.reference, &name)
         });
     }
     let prefix = format!("sha256:{}", hex_digits(reference)?);
@@ -84,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pulled_image_is_not_found_by_its_digest_in_another_repository() {
+    fn an_image_is_not_found_by_its_digest_in_another_repository() {
         let digest = format!("sha256:{:0<64}", "a");
         for (stored, pullable, wanted, expected) in [
             ("docker.io/library/app:1", true, "app:2", Some(0)),
@@ -95,7 +94,8 @@ mod tests {
                 "example.org/library/app",
                 None,
             ),
-            ("docker.io/library/app:1", false, "other", Some(0)),
+            ("docker.io/library/app:1", false, "other", None),
+            ("docker.io/library/app:1", false, "app", Some(0)),
             ("", true, "other", Some(0)),
         ] {
             let image = Image {

@@ -19,14 +19,16 @@ pub(super) fn key(reference: &str) -> anyhow::Result<String> {
     Ok(digest.unwrap_or_else(|| reference.to_string()))
 }
 
-/// The image, if this node has all of it.
+/// The image, if this node has all of it. A digest must be of the named repository, or a user who is
+/// limited to one repository could run the images of any other.
 pub(super) async fn find(
     executor: &dyn Executor,
     reference: &str,
 ) -> anyhow::Result<Option<ImageInfo>> {
     let key = key(reference)?;
+    let name = ImageReference::parse(reference)?.to_string();
     let found = async {
-        let image = executor.find_image(&key).await?;
+        let image = executor.find_image(&name).await?;
         Ok((image, executor.image_blobs(&key, "").await?))
     };
     let (found, blobs) = match found.await {

@@ -201,3 +201,30 @@ fn a_prune_on_a_worker_spares_the_image_of_a_service_without_tasks() {
     })
     .unwrap();
 }
+
+#[test]
+fn no_node_copies_a_digest_that_is_of_another_repository() {
+    let swarm = Swarm::up(2).unwrap();
+    build(&swarm, 1, "private", "secret");
+    let create = format!("service create {QUICK} --constraint node.role==worker");
+    swarm
+        .run(&format!(
+            "{create} --name own --replicas 0 private sleep 1000"
+        ))
+        .unwrap();
+    let format = "--format {{.Spec.TaskTemplate.ContainerSpec.Image}}";
+    let pinned = swarm.run(&format!("service inspect {format} own")).unwrap();
+    let (_, digest) = pinned.trim().split_once('@').unwrap();
+    let other = format!("{}/app@{digest}", swarm.lab.registry());
+    swarm
+        .run(&format!("{create} --name other {other} sleep 1000"))
+        .unwrap();
+    wait::until("the rejection", CONVERGE_TIMEOUT, || {
+        let tasks = swarm.run("service ps --no-trunc other")?;
+        ensure!(tasks.contains("No such image"), "{tasks}");
+        Ok(())
+    })
+    .unwrap();
+    swarm.run("service scale --detach own=1").unwrap();
+    until_version(&swarm, &[2], "secret");
+}
