@@ -2,6 +2,7 @@
 //! system.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -47,13 +48,21 @@ impl Engine {
 fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
     let top = File::open(upper)?;
     let mut changes = Vec::new();
-    let mut directories = vec![PathBuf::from(".")];
-    while let Some(directory) = directories.pop() {
+    let mut directories = vec![(PathBuf::from("."), false)];
+    while let Some((directory, is_below_opaque)) = directories.pop() {
         let Some(opened) = unless_gone(subdirectory(&top, &directory))? else {
             continue;
         };
+        // A directory that was removed and made again hides the image's entries without whiteouts.
+        let hides = is_below_opaque || is_opaque(&opened);
+        let mut hidden = if hides {
+            names(lower, &directory)
+        } else {
+            BTreeSet::new()
+        };
         for entry in fs::read_dir(descriptor_path(&opened))? {
             let entry = entry?;
+            hidden.remove(&entry.file_name());
             let path = directory.join(entry.file_name());
             let Some(metadata) = unless_gone(entry.metadata())? else {
                 continue;
@@ -66,14 +75,13 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
                 ChangeKind::Added
             };
             if metadata.is_dir() {
-                directories.push(path.clone());
+                directories.push((path.clone(), hides));
             }
-            let shown = path.strip_prefix(".").unwrap_or(&path);
-            changes.push(Change {
-                path: Path::new("/").join(shown),
-                kind,
-            });
+            changes.push(change(&path, kind));
         }
+        let hidden = hidden.iter().map(|name| directory.join(name));
+        let deleted = hidden.filter(|path| exists(lower, path));
+        changes.extend(deleted.map(|path| change(&path, ChangeKind::Deleted)));
     }
     // The init layer is no change, and neither is a directory that has nothing else.
     let others = changes.iter().filter(|it| !init_files::has(&it.path));
@@ -84,6 +92,32 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
     changes.retain(|change| !init_files::has(&change.path) || parents.contains(&change.path));
     changes.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(changes)
+}
+
+fn change(path: &Path, kind: ChangeKind) -> Change {
+    let path = Path::new("/").join(path.strip_prefix(".").unwrap_or(path));
+    Change { path, kind }
+}
+
+fn is_opaque(directory: &File) -> bool {
+    ["trusted.overlay.opaque", "user.overlay.opaque"]
+        .iter()
+        .any(|name| {
+            let mut value = [0];
+            rustix::fs::fgetxattr(directory, *name, &mut value).is_ok() && value == *b"y"
+        })
+}
+
+/// The entries of a directory in any layer. No link is followed.
+fn names(layers: &[PathBuf], directory: &Path) -> BTreeSet<OsString> {
+    let list = |layer| {
+        fs::read_dir(descriptor_path(&subdirectory(
+            &File::open(layer)?,
+            directory,
+        )?))
+    };
+    let entries = layers.iter().flat_map(list).flatten().flatten();
+    entries.map(|entry| entry.file_name()).collect()
 }
 
 /// `None` if the entry was removed after its listing, or a file or a link has replaced a directory.
@@ -140,5 +174,27 @@ mod tests {
                 assert!(listed.iter().all(|it| it.path.components().count() == 2));
             }
         });
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn the_entries_of_a_directory_that_was_made_again_are_deleted() {
+        let top = tempfile::tempdir().unwrap();
+        for path in ["lower/var/www", "lower/var/log/old", "upper/var/log"] {
+            fs::create_dir_all(top.path().join(path)).unwrap();
+        }
+        let (upper, flags) = (top.path().join("upper"), rustix::fs::XattrFlags::empty());
+        rustix::fs::setxattr(upper.join("var"), "trusted.overlay.opaque", b"y", flags).unwrap();
+        let expected = [
+            ("var", ChangeKind::Modified),
+            ("var/log", ChangeKind::Modified),
+            ("var/log/old", ChangeKind::Deleted),
+            ("var/www", ChangeKind::Deleted),
+        ];
+        let listed = changes(&upper, &[top.path().join("lower")]).unwrap();
+        assert_eq!(
+            listed,
+            expected.map(|(path, kind)| change(Path::new(path), kind))
+        );
     }
 }
