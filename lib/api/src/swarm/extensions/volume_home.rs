@@ -167,7 +167,8 @@ impl VolumeHome {
         Self {
             name: volume.name.clone(),
             node_id: volume.node.to_string(),
-            home: volume.hostname.clone(),
+            // The copies are listed by the nodes' present names.
+            home: find(&volume.node).map_or_else(|| volume.hostname.clone(), hostname),
             state: state.to_owned(),
             policy: volume.policy().name().to_owned(),
             message: volume.message.clone(),
@@ -192,5 +193,29 @@ impl VolumeCopy {
             bytes: (!copy.has_options).then_some(copy.bytes),
             sealed: copy.is_sealed,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::types::NodeDescription;
+
+    use super::*;
+
+    #[test]
+    fn a_home_has_the_present_name_of_its_node_and_a_lost_one_the_last() {
+        let volume = Volume {
+            hostname: "old".into(),
+            ..Volume::default()
+        };
+        let renamed = Node {
+            description: Some(NodeDescription {
+                hostname: "new".into(),
+                ..NodeDescription::default()
+            }),
+            ..Node::default()
+        };
+        assert_eq!(VolumeHome::from_core(&volume, &[renamed]).home, "new");
+        assert_eq!(VolumeHome::from_core(&volume, &[]).home, "old");
     }
 }
