@@ -18,7 +18,7 @@ use crate::{
     workspace,
 };
 
-/// The size of the target directory after a build.
+/// The size of the target directory after a build and the tests of `main`.
 pub(crate) const SIZE_GIB: u64 = 4;
 
 #[derive(Debug, Args)]

@@ -32,7 +32,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         arguments.push("--stop".into());
     } else {
         machine::check(build::SIZE_GIB)?;
-        println!("On two cores the first build takes about 9 minutes, and the demo half a minute.");
+        println!(
+            "On two cores the first run takes about 11 minutes, and later ones half a minute."
+        );
         // Only a swarm that stays has a use for the web page.
         let binaries = if options.keep {
             setup::run_and_start_building(&[Need::Lab, Need::Page])?;

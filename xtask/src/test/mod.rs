@@ -29,7 +29,7 @@ use crate::{
     verify,
 };
 
-/// The size of the target directory after `main`, and after `full`.
+/// The size of the target directory after `gate`, and after `full`.
 const BUILD_GIB: (u64, u64) = (8, 20);
 /// The release that stands for a node without the features of 0.4.0.
 const OLDEST_PEER: &str = "0.3.0";
@@ -105,6 +105,8 @@ fn prepare(kinds: &[Kind]) -> anyhow::Result<()> {
     if kinds.iter().any(|kind| kind.has_oldest_peer()) {
         machine::check(BUILD_GIB.1)?;
         release::locate(OLDEST_PEER)?;
+    } else if kinds == [Kind::Main] {
+        machine::check(build::SIZE_GIB)?;
     } else if needs.contains(&Need::Lab) {
         machine::check(BUILD_GIB.0)?;
     }
