@@ -14,7 +14,7 @@ provision:
     script: |
       #!/bin/sh
       set -eu
-      [ -x /root/.cargo/bin/rustup ] && exit
+      [ -x ~root/.cargo/bin/rustup ] && exit
       apt-get update -q
       apt-get install -q -y --no-install-recommends ca-certificates curl gcc git libc6-dev
       curl --proto '=https' -fsS https://sh.rustup.rs | HOME=/root sh -s -- -y --profile minimal --default-toolchain none
