@@ -29,6 +29,7 @@ export interface Platform {
 export interface TaskSpec {
   ContainerSpec?: {
     Image?: string;
+    Env?: string[];
     Labels?: Labels;
     Mounts?: Mount[];
     TTY?: boolean;
@@ -91,6 +92,42 @@ export interface CronRun {
 export interface RebalancePlan {
   Moves?: { Task: string; From: string; To: string }[];
   Stays?: { Reason: string; Waits?: boolean }[];
+}
+
+export interface PlanStep {
+  Kind: "service" | "network" | "secret" | "config";
+  Name: string;
+  Action: "create" | "update" | "run" | "remove" | "keep";
+  Summary: string;
+  Details: string[];
+  Warnings: string[];
+}
+
+export interface Plan {
+  Changed: boolean;
+  Steps: PlanStep[];
+  /** Caveats about the whole plan. */
+  Notes: string[];
+  Refusal: { Kind: string; Name: string; Message: string } | null;
+}
+
+export interface StackRequest {
+  Name: string;
+  FileName: string;
+  Content: string;
+  Variables: Record<string, string>;
+  Prune: boolean;
+}
+
+export interface PlanReply {
+  Plan: Plan;
+  Warnings: string[];
+}
+
+export interface StackReply {
+  /** The lines that `stack deploy` prints. */
+  Output: string[];
+  Warnings: string[];
 }
 
 export interface Service extends Stored {

@@ -17,6 +17,9 @@ const NEEDS = {
   volumes: ["view", "see volumes"],
   drain: ["admin", "change nodes"],
   rebalance: ["admin", "rebalance services"],
+  deploy: ["admin", "deploy stacks"],
+  environment: ["admin", "edit environments"],
+  label: ["admin", "edit the labels of nodes"],
   test: ["admin", "test the network"],
 } as const;
 
