@@ -4,6 +4,7 @@ import "./styles/tokens.css";
 import "./styles/base.css";
 import "./styles/controls.css";
 import "./styles/content.css";
+import "./styles/editing.css";
 import "./styles/views.css";
 import { render } from "preact";
 import { startSession } from "./data/session.ts";

@@ -1,7 +1,7 @@
 // A change's button, and the dialog that shows its command before it is confirmed.
 
 import type { ComponentChildren, JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
 import { useSession } from "../data/session.ts";
 import { sentence } from "../model/format.ts";
@@ -62,6 +62,7 @@ interface ConfirmProps {
   command: string;
   isReady: boolean;
   isDangerous?: boolean;
+  isEditor?: boolean;
   /** Makes the change, and returns the warnings about it. */
   run: () => Promise<string[]>;
   onClose: () => void;
@@ -79,6 +80,7 @@ export function Confirm({
   command,
   isReady,
   isDangerous,
+  isEditor,
   run,
   onClose,
   children,
@@ -86,6 +88,10 @@ export function Confirm({
   const [outcome, setOutcome] = useState<Outcome>({ state: "asking" });
   const isDone = outcome.state === "warned";
   const canSend = isReady && !isDone && outcome.state !== "sending";
+  const notices = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    if (outcome.state === "failed") notices.current?.scrollIntoView({ block: "nearest" });
+  }, [outcome]);
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
     if (!canSend) return;
@@ -101,7 +107,7 @@ export function Confirm({
     }
   };
   return (
-    <Dialog label={title} onClose={onClose}>
+    <Dialog label={title} kind={isEditor ? "editor" : undefined} onClose={onClose}>
       <form onSubmit={submit}>
         <div class="dialog-body">
           <h2>{title}</h2>
@@ -110,7 +116,7 @@ export function Confirm({
             <span>The same in a shell</span>
             <Command text={command} />
           </div>
-          <div class="notices" role="alert">
+          <div ref={notices} class="notices" role="alert">
             {outcome.state === "failed" && <Notice tone="bad">{outcome.text}</Notice>}
             {isDone && <Notice tone="ok">The change was made.</Notice>}
             {isDone &&

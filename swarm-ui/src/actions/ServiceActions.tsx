@@ -15,6 +15,7 @@ import { Diff } from "../ui/Diff.tsx";
 import type { IconName } from "../ui/Icon.tsx";
 import { Await, Notice } from "../ui/States.tsx";
 import { ActionButton, Confirm } from "./Action.tsx";
+import { EnvironmentAction } from "./Environment.tsx";
 import { RebalanceAction } from "./Rebalance.tsx";
 import { changeService, Overtaken, readService } from "./requests.ts";
 
@@ -26,7 +27,7 @@ const NAMES = {
   restart: "Restart",
 } as const;
 
-type Kind = Change["kind"];
+type Kind = keyof typeof NAMES;
 
 function isValid(change: Change): boolean {
   if (change.kind === "scale") return isReplicas(change.replicas);
@@ -195,6 +196,7 @@ export function ServiceActions({ service }: { service: Service }): JSX.Element {
       {isJob(service) ? button("run", "play") : button("restart", "restart")}
       {button("scale", "scale", isGlobal ? "A global service has one task on each node." : undefined)}
       {button("image", "image")}
+      <EnvironmentAction service={service} />
       {button("rollback", "undo", service.PreviousSpec ? undefined : "The service has no previous specification.")}
       {service.Spec.Mode.Replicated && <RebalanceAction service={service} />}
       {open && <ChangeDialog service={service} {...open} onClose={() => setOpen(undefined)} />}

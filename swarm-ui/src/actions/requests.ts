@@ -1,16 +1,38 @@
 // Reads an object, changes it and posts it back, as the command line does.
 
 import { ApiError, get, getExact, post, query } from "../api/client.ts";
-import type { Distribution, RebalancePlan, Service, Session, SwarmNode } from "../api/types.ts";
+import type {
+  Distribution,
+  Labels,
+  Plan,
+  PlanReply,
+  RebalancePlan,
+  Service,
+  ServiceSpec,
+  Session,
+  StackReply,
+  StackRequest,
+  SwarmNode,
+} from "../api/types.ts";
 import { invalidate } from "../data/poll.ts";
 import { type Change, isUnchanged, update } from "../model/changes.ts";
 import { withTag } from "../model/image.ts";
 import { seesWhole } from "../model/roles.ts";
 
+/** Plans and deployments wait for registries, which can take minutes. */
+const PLAN_TIMEOUT_MS = 15 * 60_000;
+
 /** Another client has changed the service since the user saw it. */
 export class Overtaken extends ApiError {
   constructor(readonly now: Service) {
     super(409, "the service was changed meanwhile, so nothing was done. Confirm again to go on from its new state.");
+  }
+}
+
+/** Another client has changed the node's labels since the user saw them. */
+export class Relabelled extends ApiError {
+  constructor(readonly now: Labels) {
+    super(409, "the labels were changed meanwhile, so nothing was done. The rows now show the new labels.");
   }
 }
 
@@ -49,4 +71,41 @@ export async function setAvailability(id: string, availability: string): Promise
   await post(`/nodes/${id}/update?version=${Version.Index}`, { ...Spec, Availability: availability });
   invalidate("/nodes", "/tasks");
   return [];
+}
+
+export async function setLabels(id: string, shown: Labels, labels: Labels): Promise<void> {
+  const { Spec, Version } = await getExact<SwarmNode>(`/nodes/${id}`);
+  const now = Object.entries(Spec.Labels ?? {});
+  if (now.length !== Object.keys(shown).length || now.some(([name, value]) => shown[name] !== value)) {
+    throw new Relabelled(Spec.Labels ?? {});
+  }
+  await post(`/nodes/${id}/update?version=${Version.Index}`, { ...Spec, Labels: labels });
+  invalidate("/nodes", "/tasks");
+}
+
+/** Posts to a route that older managers lack. */
+async function postPlanned<T>(path: string, body: unknown): Promise<T> {
+  try {
+    return await post<T>(path, body, PLAN_TIMEOUT_MS);
+  } catch (failure) {
+    const { status, message } = ApiError.from(failure);
+    if (status !== 404 && status !== 501) throw failure;
+    throw new ApiError(status, `${message}\nA manager is too old for this. Upgrade it, or use the command line.`);
+  }
+}
+
+export async function planService(spec: ServiceSpec): Promise<PlanReply> {
+  return { Plan: await postPlanned<Plan>("/swarm.v1/plan", { Services: [{ Spec: spec }] }), Warnings: [] };
+}
+
+export function planStack(stack: StackRequest): Promise<PlanReply> {
+  return postPlanned("/swarm.v1/stacks/plan", stack);
+}
+
+export async function deployStack(stack: StackRequest): Promise<StackReply> {
+  try {
+    return await postPlanned("/swarm.v1/stacks/deploy", stack);
+  } finally {
+    invalidate("/services", "/tasks", "/networks");
+  }
 }

@@ -3,10 +3,12 @@
 import { stringifyExact } from "../api/json.ts";
 import type { Distribution, Service, ServiceSpec } from "../api/types.ts";
 import { withDigest, withTag } from "./image.ts";
+import { environmentRows, flagsOf } from "./rows.ts";
 
 export type Change =
   | { kind: "scale"; replicas: string }
   | { kind: "image"; image: string }
+  | { kind: "environment"; before: readonly string[]; after: readonly string[] }
   | { kind: "rollback" }
   | { kind: "run" | "restart" };
 
@@ -29,6 +31,10 @@ export function command(name: string, change: Change): string {
       return commandLine("service", "scale", `${name}=${change.replicas}`);
     case "image":
       return commandLine("service", "update", "--image", change.image, name);
+    case "environment": {
+      const flags = flagsOf("env", environmentRows(change.before), environmentRows(change.after));
+      return commandLine("service", "update", ...flags, name);
+    }
     case "rollback":
       return commandLine("service", "rollback", name);
     case "run":
@@ -65,6 +71,11 @@ function withImage(spec: ServiceSpec, image: string, found: Distribution | undef
   return { ...spec, TaskTemplate: task };
 }
 
+function withEnvironment(spec: ServiceSpec, entries: readonly string[]): ServiceSpec {
+  const task = spec.TaskTemplate;
+  return { ...spec, TaskTemplate: { ...task, ContainerSpec: { ...task.ContainerSpec, Env: [...entries] } } };
+}
+
 /** The request for a change. `found` is what the registry knows about the new image, if it replied. */
 export function update({ Spec, Version }: Service, change: Change, found?: Distribution): Update {
   const version = String(Version.Index);
@@ -73,6 +84,8 @@ export function update({ Spec, Version }: Service, change: Change, found?: Distr
       return { query: { version }, spec: scaled(Spec, Number(change.replicas)) };
     case "image":
       return { query: { version, registryAuthFrom: "spec" }, spec: withImage(Spec, change.image, found) };
+    case "environment":
+      return { query: { version }, spec: withEnvironment(Spec, change.after) };
     case "rollback":
       return { query: { version, rollback: "previous" }, spec: Spec };
     case "run":

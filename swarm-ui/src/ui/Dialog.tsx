@@ -5,7 +5,8 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 
 interface Props {
   label: string;
-  kind?: "palette";
+  /** An editor stays open after a click beside it, which would lose the input. */
+  kind?: "palette" | "editor";
   onClose: () => void;
   children: ComponentChildren;
 }
@@ -27,7 +28,7 @@ export function Dialog({ label, kind, onClose, children }: Props): JSX.Element {
       class={`dialog ${kind ?? ""}`}
       aria-label={label}
       onClose={onClose}
-      onMouseDown={(event) => event.target === event.currentTarget && onClose()}
+      onMouseDown={(event) => kind !== "editor" && event.target === event.currentTarget && onClose()}
     >
       {children}
     </dialog>

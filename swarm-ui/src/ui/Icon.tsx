@@ -31,6 +31,8 @@ const PATHS = {
   arrow: "M4 12h16M14 6l6 6-6 6",
   copy: "M9 9h11v11H9zM5 15H4V4h11v1",
   download: "M12 4v11M7 10.5l5 5 5-5M5 20h14",
+  upload: "M12 15V4M7 8.5l5-5 5 5M5 20h14",
+  edit: "M4 20l1-4.5L16.5 4 20 7.5 8.5 19zM14 6.5l3.5 3.5",
   terminal: "M3 4.5h18v15H3zM7 9.5l3 2.5-3 2.5M13 15h4",
   logs: "M4 6h16M4 10h10M4 14h16M4 18h7",
   scale: "M4 20v-6M9.3 20V10M14.7 20V7M20 20V4",

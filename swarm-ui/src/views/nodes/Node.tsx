@@ -2,6 +2,7 @@
 
 import type { JSX } from "preact";
 import { NodeAction } from "../../actions/NodeAction.tsx";
+import { NodeLabelsAction } from "../../actions/NodeLabels.tsx";
 import type { NodeUsage, Resources, SwarmNode, Task } from "../../api/types.ts";
 import { useNodeState, useNodes, useStats, useTasks } from "../../data/swarm.ts";
 import { bytes, memory, percent, plural, sentence } from "../../model/format.ts";
@@ -126,6 +127,7 @@ export function NodeView({ name }: { name: string }): JSX.Element {
           </>
         }
       >
+        <NodeLabelsAction key={`labels ${node.ID}`} node={node} />
         <NodeAction key={node.ID} node={node} />
       </PageHeader>
       <ProblemsOf ids={[node.ID]} />
