@@ -48,6 +48,7 @@ export function setQuery(changes: Record<string, string | undefined>): void {
 export const href = {
   service: (name: string, tab?: string): string => to("services", name, tab),
   stack: (name: string): string => to("stacks", name),
+  deploy: (stack?: string): string => to("deploy", stack),
   task: (id: string, tab?: string): string => to("tasks", id, tab),
   node: (idOrHostname: string): string => to("nodes", idOrHostname),
   network: (name: string): string => to("networks", name),

@@ -10,6 +10,7 @@ import { useRoute } from "../router.ts";
 import { lazy } from "../ui/lazy.tsx";
 import { PageHeader } from "../ui/Page.tsx";
 import { Empty } from "../ui/States.tsx";
+import { DeployView } from "../views/deploy/Deploy.tsx";
 import { EventsView } from "../views/Events.tsx";
 import { FilesView, FileView } from "../views/Files.tsx";
 import { NetworksView, NetworkView } from "../views/Networks.tsx";
@@ -38,6 +39,8 @@ function route([section, name, tab]: readonly string[]): JSX.Element | undefined
       return name ? <ServiceView name={name} tab={tab} /> : <ServicesView />;
     case "stacks":
       return name ? <StackView name={name} /> : <ServicesView />;
+    case "deploy":
+      return <DeployView stack={name} />;
     case "tasks":
       return name ? <TaskView id={name} tab={tab} /> : undefined;
     case "nodes":

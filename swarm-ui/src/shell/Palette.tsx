@@ -2,6 +2,7 @@
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { useSession } from "../data/session.ts";
 import {
   useById,
   useContainers,
@@ -14,6 +15,7 @@ import {
 } from "../data/swarm.ts";
 import { shortImage } from "../model/image.ts";
 import { hostname, reference } from "../model/node.ts";
+import { may } from "../model/roles.ts";
 import { type Findable, ranked, taskFilter } from "../model/search.ts";
 import { byStack, imageOf } from "../model/service.ts";
 import { href, navigate } from "../router.ts";
@@ -32,6 +34,8 @@ interface Item extends Findable {
   to: string;
 }
 
+const DEPLOY: Item = { kind: "action", name: "Deploy a stack", icon: "upload", to: href.deploy() };
+
 function useItems(search: string): Item[] {
   const [settled, setSettled] = useState("");
   useEffect(() => {
@@ -45,12 +49,14 @@ function useItems(search: string): Item[] {
   const tasks = useTasks(taskFilter(settled)).data ?? [];
   const containers = useContainers().data?.Rows ?? [];
   const secrets = useFiles("secret").data ?? [];
+  const actions = may(useSession(), "deploy") ? [DEPLOY] : [];
   const nameOf = useTaskName();
   const item = (icon: IconName, name: string, to: string, id?: string, detail?: string): Item => {
     return { kind: icon, icon, name, to, id, detail };
   };
   return [
     ...SECTIONS.map(({ name, icon, to }) => ({ kind: "view", name, icon, to })),
+    ...actions,
     ...services.map(({ ID, Spec }) =>
       item("service", Spec.Name, href.service(Spec.Name), ID, shortImage(imageOf(Spec))),
     ),

@@ -15,7 +15,7 @@ export interface Section {
 export const SECTIONS: readonly Section[] = [
   { name: "Overview", to: "#/", icon: "overview", key: "o", routes: [""] },
   { name: "Map", to: "#/map", icon: "map", key: "m", routes: ["map"] },
-  { name: "Services", to: "#/services", icon: "service", key: "s", routes: ["services", "stacks", "tasks"] },
+  { name: "Services", to: "#/services", icon: "service", key: "s", routes: ["services", "stacks", "tasks", "deploy"] },
   { name: "Nodes", to: "#/nodes", icon: "node", key: "n", routes: ["nodes"] },
   { name: "Networks", to: "#/networks", icon: "network", key: "w", routes: ["networks"] },
   { name: "Volumes", to: "#/volumes", icon: "volume", key: "v", routes: ["volumes"] },

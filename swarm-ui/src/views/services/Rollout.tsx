@@ -33,7 +33,7 @@ function Redacted({ service }: { service: Service }): JSX.Element | null {
   );
 }
 
-function Progress({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }): JSX.Element {
+export function Progress({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }): JSX.Element {
   const fresh = useTasks({ service: [service.ID], "_up-to-date": ["true"] });
   const bar = (all: Task[], upToDate: Task[]): JSX.Element => {
     const parts = progress(all, new Set(upToDate.map((it) => it.ID)), expectedTasks(service));

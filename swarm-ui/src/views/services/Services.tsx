@@ -2,9 +2,11 @@
 
 import type { JSX } from "preact";
 import type { Service } from "../../api/types.ts";
+import { useSession } from "../../data/session.ts";
 import { useHealth, useServices, useStats } from "../../data/swarm.ts";
 import { natural, plural } from "../../model/format.ts";
 import { shortImage } from "../../model/image.ts";
+import { may } from "../../model/roles.ts";
 import { matches } from "../../model/search.ts";
 import { byStack, imageOf, isJob, portText, replicas, stackOf, updatedAt } from "../../model/service.ts";
 import { isTroubled, rank, type State } from "../../model/tone.ts";
@@ -78,7 +80,8 @@ const UPDATED: Column<Service> = {
   },
 };
 
-function StackHeading(name: string): JSX.Element {
+function StackHeading({ name }: { name: string }): JSX.Element {
+  const mayDeploy = may(useSession(), "deploy");
   return (
     <span class="inline">
       <Icon name="stack" />
@@ -88,6 +91,11 @@ function StackHeading(name: string): JSX.Element {
         </a>
       ) : (
         "Without a stack"
+      )}
+      {name && mayDeploy && (
+        <a class="redeploy" href={href.deploy(name)} aria-label={`Deploy ${name}`}>
+          Deploy
+        </a>
       )}
     </span>
   );
@@ -111,7 +119,9 @@ export function ServiceTable({
         rows={byStack(byName).flatMap(([, members]) => members)}
         rowKey={(it) => it.ID}
         columns={[...columns(health), ...usageColumns((it: Service) => usage.get(it.ID)), UPDATED]}
-        group={isGrouped ? { of: (it) => stackOf(it) ?? "", heading: StackHeading } : undefined}
+        group={
+          isGrouped ? { of: (it) => stackOf(it) ?? "", heading: (name) => <StackHeading name={name} /> } : undefined
+        }
       />
       <StatsWarning stats={stats} />
     </>
@@ -124,6 +134,16 @@ export function NoServices(): JSX.Element {
       Deploy a stack, and it appears here.
       <Command text="swarm-manager stack deploy -c compose.yml NAME" />
     </Empty>
+  );
+}
+
+function DeployLink({ stack }: { stack?: string }): JSX.Element | null {
+  if (!may(useSession(), "deploy")) return null;
+  return (
+    <a class="button" href={href.deploy(stack)}>
+      <Icon name="upload" />
+      {stack ? "Deploy a new version" : "Deploy a stack"}
+    </a>
   );
 }
 
@@ -148,7 +168,9 @@ export function ServicesView(): JSX.Element {
   };
   return (
     <>
-      <PageHeader title="Services" status={loaded.data && <Badge>{loaded.data.length}</Badge>} />
+      <PageHeader title="Services" status={loaded.data && <Badge>{loaded.data.length}</Badge>}>
+        <DeployLink />
+      </PageHeader>
       <div class="toolbar">
         <SearchField label="Filter services" value={search} onInput={(q) => setQuery({ q })} />
         <Segmented<string> label="Show" value={show} options={SHOW} onChange={(it) => setQuery({ show: it })} />
@@ -173,6 +195,7 @@ export function StackView({ name }: { name: string }): JSX.Element {
         crumbs={[["Services", "#/services"]]}
         meta={`A stack of ${plural(services.length, "service")}`}
       >
+        <DeployLink stack={name} />
         <a class="button" href={href.map({ stack: name })}>
           <Icon name="map" />
           Show on the map
