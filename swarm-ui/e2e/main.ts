@@ -3,6 +3,7 @@
 import { fileURLToPath } from "node:url";
 import { launch, Tab } from "./browser.ts";
 import * as decisions from "./decisions.ts";
+import * as deploy from "./deploy.ts";
 import * as operator from "./operator.ts";
 import { aUsedLinkGivesNoSession, aViewerChangesNothing } from "./refusals.ts";
 import { step } from "./step.ts";
@@ -38,6 +39,20 @@ try {
   await step(operator.drainsANode, admin);
   await step(decisions.rebalancesAService, admin);
   await step(operator.seesWhoDidIt, admin);
+
+  // These steps provoke refusals, which the first tab must not tolerate.
+  const deployer = await Tab.open(browser, await swarm("ui --role admin --name kim"));
+  await step(deploy.readsWhyAFileIsRefused, deployer);
+  await step(deploy.plansDeploysAndWatchesTheRollout, deployer);
+  await step(deploy.uploadsAChangedFile, deployer);
+  await step(deploy.editsAnEnvironment, deployer);
+  await step(deploy.editsTheLabelsOfANode, deployer);
+  await deployer.close();
+  const releaser = await Tab.open(browser, await swarm("ui --role release --service blog_web"));
+  await step(deploy.aLowerRoleIsOfferedNoneOfIt, releaser);
+  await releaser.close();
+  await deploy.removeTheStack();
+
   await step(operator.isToldThatTheAgentIsGone, admin);
   await step(operator.goesOnWhenTheAgentIsBack, admin);
 } finally {
