@@ -19,6 +19,7 @@ use crate::{
     labels::{policy, spellings, traffic},
     logs::driver,
     network_options,
+    spec_templates::secret_env,
     store::{Change, Kind, Object, Store, Transaction},
     time::Timestamp,
     types::{
@@ -153,6 +154,9 @@ pub const PIPELINE_USERS: FeatureLevel = FeatureLevel(5);
 
 /// The first level whose managers change the rights of an existing user.
 pub const USER_UPDATES: FeatureLevel = FeatureLevel(6);
+
+/// The first level with the variables of [`secret_env`].
+pub const SECRET_ENV: FeatureLevel = FeatureLevel(6);
 
 /// The level from which an agent sends background probes, and replies to them.
 pub const PATH_PROBES: FeatureLevel = FeatureLevel(5);
@@ -302,6 +306,10 @@ pub fn check_all(store: &Store, what: &str, needed: FeatureLevel) -> Result<(), 
 /// that they do not know. That must neither start a task without its files nor give it more rights,
 /// more of the node's files or another network than its user wants.
 pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
+    // An older agent would reject the task.
+    if secret_env::is_used(&task.container) {
+        return SECRET_ENV;
+    }
     // An older agent would run the task without its devices.
     if !HostAccess::of(&task.container).is_empty() {
         return spellings::first_new(&task.container.labels).map_or(DEVICES, |_| SPELLINGS);

@@ -2,6 +2,8 @@
 //! secrets and configs. Managers validate them when a service is created, and agents expand them
 //! for each task. The placeholders are Docker's.
 
+pub mod secret_env;
+
 use alloc::{
     borrow::ToOwned,
     format,
@@ -37,11 +39,11 @@ pub struct Context<'a> {
 
 impl Context<'_> {
     /// The container's specification with its templates filled in. Docker has them in the hostname,
-    /// in the values of the environment, and in mounts.
+    /// in the values of the environment, and in mounts. Those of [`secret_env`] stay as they are.
     pub fn container(&self) -> Result<ContainerSpec, String> {
         let mut spec = self.task.spec.container.clone();
         let mut expander = self.expander();
-        for entry in &mut spec.env {
+        for entry in (spec.env.iter_mut()).filter(|it| !secret_env::reads_secret(it)) {
             if let Some((name, value)) = entry.split_once('=') {
                 let value = expander.expand(value).map_err(|error| {
                     format!("expanding env failed: expanding env {entry:?}: {error}")
@@ -150,7 +152,7 @@ impl Expander {
         }
     }
 
-    fn run(&mut self, source: &str, functions: &SwarmFunctions<'_>) -> Result<String, String> {
+    fn run(&mut self, source: &str, functions: &dyn Functions) -> Result<String, String> {
         Template::parse(source, functions)
             .and_then(|template| template.execute_within(&self.data, functions, &mut self.budget))
             .map_err(|error| error.describe(NAME))
@@ -160,6 +162,16 @@ impl Expander {
 /// Fills in the templates of a service as for a task of it, so that mistakes are found before there
 /// is one.
 pub fn example(service: &ServiceSpec) -> Result<ContainerSpec, String> {
+    with_example(service, |context| context.container())
+}
+
+/// Checks the variables of [`secret_env`] with these contents.
+pub fn check_secret_env(service: &ServiceSpec, contents: &Contents<'_>) -> Result<(), String> {
+    let templates = secret_env::templates(&service.task.container);
+    with_example(service, |context| context.secret_env(&templates, contents)).map(drop)
+}
+
+fn with_example<T>(service: &ServiceSpec, expand: impl FnOnce(Context<'_>) -> T) -> T {
     let task = Task {
         id: EXAMPLE_ID.parse::<TaskId>().unwrap_or_default(),
         service: EXAMPLE_ID.parse::<ServiceId>().unwrap_or_default(),
@@ -178,7 +190,7 @@ pub fn example(service: &ServiceSpec) -> Result<ContainerSpec, String> {
         ..NodeDescription::default()
     };
     let (task, node) = (&task, &node);
-    Context { task, node }.container()
+    expand(Context { task, node })
 }
 
 /// Checks that the content of a new secret or config is a template.

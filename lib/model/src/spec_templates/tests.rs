@@ -166,9 +166,9 @@ fn wrong_templates_have_dockers_errors() {
             "expanding env failed: expanding env \"A={{.Task\": template: expansion:1: unclosed action",
         ),
         (
-            env("A={{secret \"x\"}}"),
-            "expanding env failed: expanding env \"A={{secret \\\"x\\\"}}\": \
-             template: expansion:1: function \"secret\" not defined",
+            env("A={{config \"x\"}}"),
+            "expanding env failed: expanding env \"A={{config \\\"x\\\"}}\": \
+             template: expansion:1: function \"config\" not defined",
         ),
         (
             source("{{end}}"),
@@ -261,4 +261,89 @@ fn a_template_cannot_occupy_its_host() {
         let error = filled(&task).unwrap_err();
         assert!(error.contains(reason), "{error}");
     }
+}
+
+/// The variables with secrets of a task whose secret `db` has the target `password`.
+fn with_secret(env: &[&str], content: &[u8]) -> Result<Vec<String>, String> {
+    let task = &task(ContainerSpec {
+        env: env.iter().map(|it| (*it).to_owned()).collect(),
+        secrets: vec![FileReference {
+            name: "db".into(),
+            target: "password".into(),
+            ..FileReference::default()
+        }],
+        ..ContainerSpec::default()
+    });
+    let templates = secret_env::templates(&task.spec.container);
+    let kept = filled(task)?.env;
+    assert!(templates.iter().all(|it| kept.contains(it)), "{kept:?}");
+    let context = Context {
+        task,
+        node: &node(),
+    };
+    let entries = context.secret_env(&templates, &|_| Some(content.to_vec().into()))?;
+    Ok((entries.iter().map(|it| text(it).unwrap().to_owned())).collect())
+}
+
+#[test]
+fn a_secret_in_a_variable_loses_one_line_ending_and_is_not_escaped_or_expanded() {
+    let url = r#"URL=db://{{.Service.Name}}:{{secret "password"}}@db"#;
+    for (content, value) in [
+        ("p@ss\n", "p@ss"),
+        ("p\r\n", "p"),
+        ("p\n\n", "p\n"),
+        ("p\r", "p\r"),
+        ("{{.Task.ID}} é", "{{.Task.ID}} é"),
+    ] {
+        let entries = with_secret(&[url], content.as_bytes()).unwrap();
+        assert_eq!(entries, [format!("URL=db://web:{value}@db")]);
+    }
+    let others = [
+        url,
+        "URL=later",
+        "A=secret {{.Task.Slot}}",
+        r#"B={{"{{secret \"password\"}}"}}"#,
+    ];
+    assert_eq!(with_secret(&others, b"p").unwrap(), [""; 0]);
+}
+
+#[test]
+fn a_secret_that_no_variable_can_have_is_refused_by_name_and_never_quoted() {
+    let plain = [r#"A={{secret "password"}}"#];
+    let longest = vec![b'x'; (128 << 10) - "A=\0".len()];
+    assert!(with_secret(&plain, &longest).is_ok());
+    for (content, reason) in [
+        (&b"planted\0"[..], "the secret db has a NUL byte"),
+        (b"planted\xff", "the secret db is not valid UTF-8"),
+        (
+            &[&longest[..], b"x"].concat(),
+            "with the secret db it exceeds Linux's limit of 128 KiB: read the secret's file instead",
+        ),
+    ] {
+        assert_eq!(
+            with_secret(&plain, content).unwrap_err(),
+            format!("variable A: {reason}")
+        );
+    }
+    let unknown = with_secret(&[r#"A={{secret "db"}}"#], b"planted").unwrap_err();
+    assert!(unknown.starts_with("variable A: "), "{unknown}");
+    assert!(
+        unknown.ends_with("no secret with the target db; it has password"),
+        "{unknown}"
+    );
+    let quoting =
+        r#"A={{if eq (secret "password") "planted"}}{{secret (secret "password")}}{{end}}"#;
+    assert_eq!(
+        with_secret(&[quoting], b"planted").unwrap_err(),
+        "variable A: its template fails with the content of the secret db"
+    );
+    let hostname = filled(&task(ContainerSpec {
+        hostname: r#"{{secret "password"}}"#.into(),
+        ..ContainerSpec::default()
+    }));
+    assert!(
+        hostname
+            .unwrap_err()
+            .ends_with("function \"secret\" not defined")
+    );
 }

@@ -217,6 +217,7 @@ fn check_needs(
     check_labels(store, spec, own)?;
     let current = own.and_then(|id| store.service(id));
     validate::start_order::check(store, &spec.annotations, current)?;
+    validate::secret_env::check(store, spec, current)?;
     check_networks(store, spec)
 }
 

@@ -30,6 +30,7 @@ use crate::{
 
 mod files;
 mod lookup;
+mod secret_env;
 mod sizes;
 mod specs;
 

@@ -15,7 +15,10 @@ use swarm_model::{
 
 use super::replace;
 use crate::orchestrator::version_notes::decision;
-use crate::{control::secrets_configs::check_current, orchestrator::changes};
+use crate::{
+    control::{secrets_configs::check_current, validate::secret_env},
+    orchestrator::changes,
+};
 
 /// Gives `data` to the secret or config that a user names, and to all its services. Equal content
 /// makes no version, and changes only the services that have a retired one, as after a rollback.
@@ -54,6 +57,11 @@ pub fn rotate_file(
             |spec| exchange(spec, kind, &others, &file),
             now,
         );
+        let content = (!current.spec.is_template).then_some((&file, data));
+        secret_env::check_contents(store, &next.spec, content).map_err(|error| {
+            let name = &service.spec.annotations.name;
+            ControlError::new(error.code, format!("service {name}: {}", error.message))
+        })?;
         next.decide(now, decision(current.lineage(), false));
         transaction = transaction.put(Object::Service(Box::new(next)), service.meta.version);
         services.push(RotatedService {

@@ -3,6 +3,7 @@
 
 mod network_plugins;
 pub(crate) mod ports;
+pub(crate) mod secret_env;
 pub(crate) mod sizes;
 pub(crate) mod start_order;
 
