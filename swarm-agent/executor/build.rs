@@ -6,7 +6,7 @@ use std::{env, path::Path, process::Command};
 const SOURCE: &str = "init/main.rs";
 
 fn main() -> Result<(), String> {
-    println!("cargo::rerun-if-changed={SOURCE}");
+    println!("cargo::rerun-if-changed=init");
     let variable = |name: &str| env::var(name).map_err(|error| format!("{name}: {error}"));
     let binary = Path::new(&variable("OUT_DIR")?).join("swarm-init");
     let mut rustc = Command::new(variable("RUSTC")?);

@@ -1,15 +1,17 @@
 //! The process with the number 1 in containers that are started with `--init`. It starts the
 //! container's command, passes every signal on to it, reaps orphaned processes, and ends with the
-//! exit code of the command.
+//! exit code of the command. `secret_env` is its other mode.
 //!
 //! `build.rs` compiles this file by itself into a binary that needs no shared library, because an
 //! image may contain nothing but the command. The executor embeds the binary and mounts it into the
 //! container.
 
+mod secret_env;
+
 use std::{
     env,
-    ffi::{c_int, c_void},
-    io::ErrorKind,
+    ffi::{OsStr, c_int, c_void},
+    io::{self, ErrorKind},
     os::unix::process::CommandExt,
     process::{Command, exit},
     ptr,
@@ -50,6 +52,9 @@ unsafe extern "C" {
 }
 
 fn main() {
+    if env::args_os().nth(1).is_some_and(|it| it == "--secret-env") {
+        secret_env::run(env::args_os().skip(2));
+    }
     let mut arguments = env::args_os()
         .skip(1)
         .skip_while(|argument| argument == "--");
@@ -75,15 +80,7 @@ fn main() {
     }
     let command = match command.spawn() {
         Ok(child) => child.id() as c_int,
-        Err(error) => {
-            eprintln!("exec: {program:?}: {error}");
-            // The shell's codes: not found, and found but not executable.
-            exit(if error.kind() == ErrorKind::NotFound {
-                127
-            } else {
-                126
-            });
-        }
+        Err(error) => cannot_run(&program, &error),
     };
     loop {
         let info = next_signal(&signals);
@@ -98,6 +95,16 @@ fn main() {
             unsafe { kill(command, info.signal) };
         }
     }
+}
+
+/// Exits with the shell's codes: not found, and found but not executable.
+fn cannot_run(program: &OsStr, error: &io::Error) -> ! {
+    eprintln!("exec: {program:?}: {error}");
+    exit(if error.kind() == ErrorKind::NotFound {
+        127
+    } else {
+        126
+    });
 }
 
 fn all_signals() -> SignalSet {

@@ -40,6 +40,10 @@ pub struct ContainerSetup {
     /// Secrets and configs. They are never stored with the container.
     #[serde(skip)]
     pub files: Vec<ContainerFile>,
+    /// `NAME=value` of the variables that have secrets. They are never stored either: `spec` has their
+    /// templates.
+    #[serde(skip)]
+    pub secret_env: Vec<FileData>,
     /// `None`: as the executor is configured. Containers of version 0.1.0 may have it.
     pub log: Option<LogRotation>,
     /// Where the output goes; `None`: as the executor is configured.

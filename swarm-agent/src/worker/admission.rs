@@ -13,6 +13,7 @@ use swarm_executor_base::sys::random::random;
 use swarm_model::{
     assignments::{Assignment, AssignmentKey},
     id::NetworkId,
+    spec_templates::secret_env,
     types::{Network, Task, TaskState},
 };
 use swarm_proto::client::AgentEvent;
@@ -29,6 +30,7 @@ impl Worker {
     /// Makes the runner of a task. `None` if the node cannot take the task on, which is reported,
     /// or if its secrets are still to come from a manager.
     pub(super) fn runner(&mut self, mut task: Task) -> Option<Runner> {
+        let secret_templates = secret_env::templates(&task.spec.container);
         let files = self.complete(&mut task);
         if files.is_err() && !self.has_files {
             return None;
@@ -61,6 +63,7 @@ impl Worker {
             may_run: self.unseen || local.status.state >= TaskState::Starting,
             networks: self.configured_networks(&task),
             files,
+            secret_templates,
             task,
             local,
             names,

@@ -9,7 +9,7 @@ use swarm_model::{
     devices::HostAccess,
     id::FileId,
     spec_templates::Context,
-    types::{self, NodeDescription, Task},
+    types::{self, FileData, NodeDescription, Task},
 };
 
 use super::registry_auth::credentials;
@@ -46,6 +46,7 @@ pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> C
         hosts: names.hosts,
         resolv_conf: names.resolv_conf,
         files: Vec::new(),
+        secret_env: Vec::new(),
         log: None,
         log_driver: task.log_driver.clone(),
         spec,
@@ -102,6 +103,21 @@ pub(crate) fn files(
         })
     });
     files.collect()
+}
+
+/// The variables that read secrets. `files` is the result of [`files`].
+pub(crate) fn secret_env(
+    task: &Task,
+    node: &NodeDescription,
+    templates: &[String],
+    files: &[ContainerFile],
+) -> Result<Vec<FileData>, String> {
+    let contents = |id: &FileId| {
+        let mut all = task.spec.container.files().zip(files);
+        let (_, file) = all.find(|((_, reference), _)| reference.file == *id)?;
+        Some(file.data.clone())
+    };
+    Context { task, node }.secret_env(templates, &contents)
 }
 
 /// What to pull and as whom.

@@ -11,6 +11,7 @@
 //! | namespaces, cgroup, devices, kernel parameters | `linux::linux` |
 //! | files and directories | `mounts::all` |
 //! | what only a standalone or privileged container has | `standalone::apply` |
+//! | variables with secrets | `secret_env::apply` |
 //! | its devices, and the namespaces of other containers | `host_edits::HostEdits::apply`, at each start |
 //!
 //! `plugin` makes the specification of a managed plugin from the same parts.
@@ -31,6 +32,7 @@ pub(crate) mod plugin;
 pub(crate) mod process;
 pub(crate) mod seccomp;
 mod seccomp_profile;
+pub(crate) mod secret_env;
 pub(crate) mod standalone;
 pub(crate) mod user;
 

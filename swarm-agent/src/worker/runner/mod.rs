@@ -63,6 +63,8 @@ pub(super) struct Runner {
     pub(super) networks: BTreeMap<NetworkId, Network>,
     /// Its secrets and configs, until the container has them.
     pub(super) files: Files,
+    /// The entries of the task's environment that read its secrets.
+    pub(super) secret_templates: Vec<String>,
     /// Why its container was made from an image that may be outdated.
     pub(super) pull_warning: Option<String>,
     /// The current step of its start.
@@ -208,6 +210,9 @@ impl Runner {
         self.fetch_secrets().await?;
         let files = spec::files(&self.task, &self.host.description, &self.files);
         let files = files.map_err(StepError::File)?;
+        let node = &self.host.description;
+        let secret_env = spec::secret_env(&self.task, node, &self.secret_templates, &files);
+        let secret_env = secret_env.map_err(StepError::File)?;
         self.enter(Step::Networks);
         Box::pin(self.join_plugins()).await?;
         let netns = self.connect().await?;
@@ -220,6 +225,7 @@ impl Runner {
         let mut setup = container_spec(&self.task, netns, name_files);
         setup.spec.image = image.reference;
         setup.files = files;
+        setup.secret_env = secret_env;
         setup.host_access = host_access;
         self.enter(Step::Create);
         match self.host.executor.create(&id, &setup).await {

@@ -37,8 +37,7 @@ use crate::executor::{EffectiveConfig, Event, Isolation};
 use crate::host::HostFeatures;
 use crate::host::cgroup_tree::cgroups_path;
 use crate::oci::mounts::{normalise, of_user, tmpfs, validate};
-use crate::oci::user;
-use crate::oci::{self, Prepared};
+use crate::oci::{self, Prepared, secret_env, user};
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
 
@@ -133,6 +132,7 @@ impl Engine {
                 parent => cgroups_path(&normalise(parent), id, self.host.systemd_cgroups),
             },
             init_binary: self.init_binary.clone(),
+            own_init: oci::init::path(&self.config.state_dir),
             host: self.host.clone(),
             default_ulimits: self.default_ulimits.clone(),
         }
@@ -274,6 +274,8 @@ struct Creation {
     secrets: SecretsTmpfs,
     cgroups_path: String,
     init_binary: PathBuf,
+    /// The built-in init, also if the operator has named another.
+    own_init: PathBuf,
     host: HostFeatures,
     isolation: Isolation,
     /// Settings that this host cannot provide.
@@ -287,10 +289,9 @@ impl Creation {
     fn prepare(mut self, rootfs: &[types::Mount]) -> Result<(Spec, Record), Error> {
         let mounted = Mounted::new(rootfs, &self.directory.scratch())?;
         let root = mounted.root()?;
-        let (spec, defaults) = (&self.setup.spec, &self.image.defaults);
         let mounts = self.mounts()?;
-        let prepared = self.resolve(&root, &mounts)?;
-        let document = oci::build(&self.id, &self.setup, defaults, &prepared)?;
+        let document = self.document(&root, &mounts)?;
+        let (spec, defaults) = (&self.setup.spec, &self.image.defaults);
         let command = oci::process::arguments(spec, defaults)?;
         let stop_signal = stop_signal(spec, defaults.stop_signal.as_ref())?;
         let (own, of_image) = (spec.healthcheck.as_ref(), defaults.healthcheck.as_ref());
@@ -321,6 +322,21 @@ impl Creation {
             isolation: self.isolation,
         };
         Ok((document, record))
+    }
+
+    /// The runtime specification. Variables with secrets become one more of the setup's files.
+    fn document(&mut self, root: &Root, mounts: &[(Mount, PathBuf)]) -> Result<Spec, Error> {
+        let variables = std::mem::take(&mut self.setup.secret_env);
+        let file = (!variables.is_empty()).then(|| secret_env::file(&variables));
+        self.setup.files.extend(file);
+        let prepared = self.resolve(root, mounts)?;
+        let mut document = oci::build(&self.id, &self.setup, &self.image.defaults, &prepared)?;
+        if let Some(file) = (self.setup.files.last_mut()).filter(|_| !variables.is_empty()) {
+            file.uid = prepared.user.uid;
+            oci::init::install(&self.own_init)?;
+            secret_env::apply(&mut document, &variables, &self.own_init);
+        }
+        Ok(document)
     }
 
     /// Looks up what the runtime specification needs of the image and the host.

@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 use oci_spec::runtime::Process;
 use prost_types::Any;
 use swarm_agent_logs::LogSource;
+use swarm_executor_base::sys::blocking::blocking;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -22,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use super::record::runtime_spec;
-use super::rootfs::Root;
+use super::rootfs::{Root, command};
 use super::start::start_exit_code;
 use super::stdio::make_fifo;
 use crate::containerd::client::unless_missing;
@@ -34,7 +35,7 @@ use crate::oci::process::{
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{
     Error,
-    oci::{self, user},
+    oci::{self, secret_env, user},
 };
 
 const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
@@ -104,6 +105,12 @@ impl Engine {
             return Err(Error::NoCommand);
         }
         let process = engine.exec_process(id, spec).await?;
+        if let Some(fault) = engine.command_fault(id, &process).await? {
+            return Err(Error::Exec {
+                exit_code: start_exit_code(&fault),
+                message: format!("OCI runtime exec failed: exec failed: {fault}"),
+            });
+        }
         engine.ensure_profile(process.apparmor_profile().as_deref().unwrap_or_default())?;
         let exec_id = format!("exec-{}", swarm_executor_base::sys::random::random_hex()?);
         let pipes = Pipes::create(&engine.pipes_dir().join(&exec_id), spec)?;
@@ -294,8 +301,10 @@ impl Engine {
         }
         merge_environment(env, &spec.env);
         let size = spec.console_size.filter(|_| spec.tty);
+        let own = process.args().as_deref().unwrap_or_default();
+        let args = secret_env::exec_args(own, &spec.command, &spec.env);
         process
-            .set_args(Some(spec.command.clone()))
+            .set_args(Some(args))
             .set_terminal(Some(spec.tty))
             .set_console_size(size.map(console_size).transpose()?);
         if spec.privileged {
@@ -319,6 +328,19 @@ impl Engine {
             }
         }
         Ok(process)
+    }
+
+    /// Why the launcher of variables with secrets could not run the command of `process`.
+    pub(super) async fn command_fault(
+        &self,
+        id: &ContainerId,
+        process: &Process,
+    ) -> Result<Option<String>, Error> {
+        if secret_env::split(process.args().as_deref().unwrap_or_default()).is_none() {
+            return Ok(None);
+        }
+        let task = self.task(id).await?;
+        Ok(task.and_then(|task| blocking(|| command::fault(task.pid, process))))
     }
 
     /// The file system as the container has it now, accounts that were added since its start

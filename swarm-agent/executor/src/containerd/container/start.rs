@@ -6,10 +6,11 @@ use containerd_client::types::Mount;
 use containerd_client::types::v1::Status as TaskStatus;
 use swarm_disk::Survives;
 use swarm_executor_base::sys::time;
+use swarm_model::spec_templates::secret_env;
 use tonic::Code;
 
 use super::lifecycle::{CLEANUP_ATTEMPTS, CLEANUP_DELAY, timestamp};
-use super::record::Record;
+use super::record::{Record, runtime_spec};
 use super::stdio::Stdio;
 use super::unfinished::Unfinished;
 use crate::Error;
@@ -104,6 +105,7 @@ impl Engine {
         let log_plugin = stdio.log_plugin.take();
         let creating = self.create_task(id, record, rootfs?, stdio);
         Box::pin(self.watch_runtime(id, record, creating)).await?;
+        Box::pin(self.check_launched_command(id, record)).await?;
         if let Some(outcome) = log_plugin
             && let Err(error) = self.wait_for_log_plugin(id, outcome.wait()).await
         {
@@ -132,6 +134,23 @@ impl Engine {
             tolerate("sync a container's state", joined(syncing).await)?;
         }
         pid
+    }
+
+    /// Fails as the runtime would for a command that is missing behind the launcher of variables with
+    /// secrets. The task has been created, so all mounts are there.
+    async fn check_launched_command(&self, id: &ContainerId, record: &Record) -> Result<(), Error> {
+        if !secret_env::is_used(&record.setup.spec) {
+            return Ok(());
+        }
+        let process = runtime_spec(&self.stored(id).await?)?.process_mut().take();
+        let Some(fault) = self.command_fault(id, &process.unwrap_or_default()).await? else {
+            return Ok(());
+        };
+        self.discard_task(id).await?;
+        Err(Error::Start {
+            exit_code: start_exit_code(&fault),
+            message: format!("failed to create shim task: OCI runtime create failed: {fault}"),
+        })
     }
 
     async fn start_task(&self, id: &ContainerId) -> Result<u32, Error> {

@@ -6,6 +6,7 @@
 //! file, never to the host's), nothing but regular files is opened, and what is copied goes where
 //! no container can reach it yet.
 
+pub(super) mod command;
 pub(super) mod init_files;
 pub(super) mod snapshot_mount;
 
