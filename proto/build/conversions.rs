@@ -51,7 +51,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
     ),
     (
         "swarm_model::requests",
-        "ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem Findings ManagerFinding SwarmCounts",
+        "Deployment NewNetwork DeployedFile DeployedService DeploymentPlan PlanStep PlanKind PlanAction PlanRefusal ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem Findings ManagerFinding SwarmCounts",
     ),
     (
         "crate::client",

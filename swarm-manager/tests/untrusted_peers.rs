@@ -346,6 +346,7 @@ const CALLS: &[&str] = &[
     "Control/RemoveNode",
     "Control/CreateService",
     "Control/PreviewService",
+    "Control/PlanDeployment",
     "Control/UpdateService",
     "Control/RebalanceServices",
     "Control/CreateNetwork",

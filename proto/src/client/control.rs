@@ -9,7 +9,10 @@ use swarm_model::{
     error::{Code, ControlError},
     feature_level,
     id::{FileId, NetworkId, NodeId, ServiceId},
-    requests::{Leftover, Preview, Problem, RebalancePlan, Rotation, TokenRotation, VolumeChange},
+    requests::{
+        Deployment, DeploymentPlan, Leftover, Preview, Problem, RebalancePlan, Rotation,
+        TokenRotation, VolumeChange,
+    },
     time::Timestamp,
     types::{
         BanChange, BanOutcome, BanShard, Cluster, ClusterSpec, FileData, FileKind, FileSpec,
@@ -227,6 +230,16 @@ impl ControlClient {
         };
         let mut rpc = self.rpc();
         let call = Box::pin(rpc.preview_service(request));
+        read(within(CALL_TIMEOUT, call).await?)
+    }
+
+    /// Returns what a deployment would do, without changing anything.
+    pub async fn plan_deployment(
+        &self,
+        deployment: &Deployment,
+    ) -> Result<DeploymentPlan, ControlError> {
+        let mut rpc = self.rpc();
+        let call = Box::pin(rpc.plan_deployment(self.signed(deployment.to_wire())));
         read(within(CALL_TIMEOUT, call).await?)
     }
 

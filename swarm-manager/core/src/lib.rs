@@ -12,6 +12,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
+//! | the leader on a copy of the store | `dry_run` |
 //! | leader's loop and calls | `leader`, `local_images`, `network_plugins`, `network_test`, `secret_drivers` |
 //! | requests and sessions | `control`, `dispatch` |
 //! | controllers | `orchestrator`, `ingress_address`, `standby`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
@@ -26,6 +27,7 @@ pub mod allocator;
 pub mod ca;
 pub mod control;
 pub mod dispatch;
+pub mod dry_run;
 #[cfg(test)]
 #[path = "../../../lib/model/src/fixtures.rs"]
 mod fixtures;

@@ -35,6 +35,7 @@ pub use admission::Message;
 pub use backoff::ElectionBackoff;
 pub use links::Links;
 pub use log::{LogDisk, LogEnds, LogStore};
+pub use node::compatibility::check as check_compatibility;
 pub use node::join::new_raft_id;
 pub use node::write::{Written, write};
 pub use node::{Leadership, RaftNode, config};

@@ -3,6 +3,7 @@
 
 mod changes;
 mod clock_skew;
+mod deployment;
 mod etc_files;
 mod lookup;
 pub mod port_conflicts;
@@ -13,6 +14,10 @@ mod store_errors;
 
 pub use changes::{Leftover, REJOIN_GRACE, TokenRotation, VolumeChange};
 pub use clock_skew::{ClockMonitor, ClockSkew, check_clock};
+pub use deployment::{
+    DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, PlanAction, PlanKind,
+    PlanRefusal, PlanStep,
+};
 pub use etc_files::{check as check_etc_files, check_service as check_service_etc_files};
 pub use lookup::{find_file, find_network, find_network_among, find_node, find_service, find_task};
 pub use port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};

@@ -25,7 +25,6 @@ pub use ban::{change_bans, with_unenforced_bans};
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, update_cluster};
 pub use data_path_port::change_data_path_port;
-pub use dry_run::preview_service;
 pub use file_versions::{deploy_file, rotate_file};
 pub use network::{create_network, remove_network};
 pub use node::quorum::check_quorum_without;
@@ -57,7 +56,6 @@ fn check_version(seen: Version, current: Meta) -> Result<(), ControlError> {
 }
 
 mod data_path_port;
-mod dry_run;
 mod secrets_configs;
 mod status;
 #[cfg(test)]

@@ -13,6 +13,7 @@
 
 mod attach;
 mod claims;
+mod dry_run;
 mod duplicates;
 mod reports;
 mod retired_files;

@@ -12,7 +12,7 @@ use swarm_model::{
 };
 
 use crate::{
-    control::preview_service,
+    dry_run::preview_service,
     fixtures::{port, publish, service_spec},
     testing::Cluster,
 };

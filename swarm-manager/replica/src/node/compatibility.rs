@@ -32,7 +32,7 @@ const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
 ];
 
 /// Refuses a transaction that some member may not be able to read completely.
-pub(crate) fn check(store: &Store, transaction: &Transaction) -> Result<(), ControlError> {
+pub fn check(store: &Store, transaction: &Transaction) -> Result<(), ControlError> {
     let level = feature_level::of(store);
     if level >= feature_level::CURRENT {
         return Ok(());

@@ -1,7 +1,7 @@
 //! A manager as a member of Raft: it knows the leader, proposes transactions and reads the
 //! committed state.
 
-mod compatibility;
+pub(crate) mod compatibility;
 mod elections;
 mod errors;
 pub(crate) mod join;

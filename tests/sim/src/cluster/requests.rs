@@ -280,10 +280,14 @@ impl Process {
         now: Timestamp,
     ) -> Result<Transaction, ControlError> {
         let name = &spec.annotations.name;
-        if store.service_by_name(name).is_some() {
-            return update(store, name, now, |stored| stored.clone_from(spec));
-        }
-        control::create_service(store, spec.clone(), now, &mut self.rng()).map(|made| made.1)
+        let transaction = if store.service_by_name(name).is_some() {
+            update(store, name, now, |stored| stored.clone_from(spec))?
+        } else {
+            control::create_service(store, spec.clone(), now, &mut self.rng())?.1
+        };
+        let verdict = crate::invariants::promises::plans::check(store, spec, now);
+        crate::env::lock(&self.cluster.history.inner).record_verdict(verdict);
+        Ok(transaction)
     }
 
     fn update_cluster(

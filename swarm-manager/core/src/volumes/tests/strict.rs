@@ -262,7 +262,8 @@ fn a_dry_run_places_a_task_whose_volume_is_new() {
     let Cluster {
         store, now, rng, ..
     } = &mut World::new().cluster;
-    let preview = control::preview_service(store, database("db", "keep"), *now, rng).unwrap();
+    let preview =
+        crate::dry_run::preview_service(store, database("db", "keep"), *now, rng).unwrap();
     assert_eq!((preview.placed.len(), preview.waiting), (1, 0));
 }
 

@@ -212,6 +212,13 @@ impl Control for ControlApi {
         services::preview(self, request.into_inner()).await
     }
 
+    async fn plan_deployment(
+        &self,
+        request: Request<wire::Deployment>,
+    ) -> Reply<wire::DeploymentPlan> {
+        services::plan(&self.for_author(&request), request.into_inner()).await
+    }
+
     async fn update_service(
         &self,
         request: Request<wire::UpdateServiceRequest>,

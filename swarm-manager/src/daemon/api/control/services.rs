@@ -1,19 +1,26 @@
 //! The control service's calls for services.
 
-use swarm_manager_core::control;
+use std::time::{Duration, Instant};
+
+use swarm_manager_core::{control, dry_run};
+use swarm_manager_replica::check_compatibility;
 use swarm_model::{
     id::ServiceId,
+    requests::Deployment,
     store::Store,
     types::{Service, ServiceSpec, Version},
 };
 use swarm_proto::{Wire as _, client::ServiceCounts, convert::required, wire};
-use tonic::Response;
+use tonic::{Response, Status};
 
 use super::{ControlApi, Items, Reply};
 use crate::{
     clock::{SystemRandom, now},
-    daemon::api::malformed,
+    daemon::api::{malformed, refuse},
 };
+
+/// How long a plan follows rollouts. Its caller waits for ten seconds.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(api: &ControlApi) -> Reply<Items<wire::Service>> {
     api.list(|store, _| store.services().cloned().collect::<Vec<Service>>())
@@ -52,10 +59,38 @@ pub(super) async fn preview(
     request: wire::CreateServiceRequest,
 ) -> Reply<wire::ServicePreview> {
     let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
-    let preview = api
-        .read(|store, _| control::preview_service(store, spec, now(), &mut SystemRandom))
-        .await?;
-    Ok(Response::new(preview.to_wire()))
+    let preview = on_copy(api, |store| {
+        dry_run::preview_service(store, spec, now(), &mut SystemRandom)
+    });
+    Ok(Response::new(preview.await?.map_err(refuse)?.to_wire()))
+}
+
+pub(super) async fn plan(
+    api: &ControlApi,
+    request: wire::Deployment,
+) -> Reply<wire::DeploymentPlan> {
+    let deployment = Deployment::from_wire(request).map_err(malformed)?;
+    let (author, began) = (api.author.clone(), Instant::now());
+    let plan = on_copy(api, move |store| {
+        let manager = dry_run::Manager {
+            author: &author,
+            now: now(),
+            check_write: &check_compatibility,
+            is_late: &|| began.elapsed() > PLAN_TIMEOUT,
+        };
+        dry_run::plan_deployment(store, &deployment, manager, &mut SystemRandom)
+    });
+    Ok(Response::new(plan.await?.to_wire()))
+}
+
+/// Runs a dry run without the store's lock, so that it delays no write.
+async fn on_copy<T: Send + 'static>(
+    api: &ControlApi,
+    run: impl FnOnce(&Store) -> T + Send + 'static,
+) -> Result<T, Status> {
+    let store = api.read(|store, _| Ok(store.clone())).await?;
+    let done = tokio::task::spawn_blocking(move || run(&store)).await;
+    done.map_err(|error| Status::internal(error.to_string()))
 }
 
 pub(super) async fn update(

@@ -88,7 +88,7 @@ pub(super) fn route(path: &str) -> Option<Route> {
 /// Whether a call only reads.
 pub(super) fn is_read(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or_default();
-    ["Get", "List", "Find"]
+    ["Get", "List", "Find", "Plan"]
         .iter()
         .any(|verb| name.starts_with(verb))
         || name == "Subscribe"

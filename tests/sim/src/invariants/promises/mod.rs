@@ -10,12 +10,14 @@
 //! | `changes` | No accepted change is undone, except by a rollback of that change. |
 //! | `updates` | No serving task is stopped for an image that does not exist. |
 //! | `suspicions` | A sick node keeps the tasks that serve, and those whose data it has. |
+//! | `plans` | A dry run ends, refuses nothing that is accepted, and announces outdated tasks. |
 //! | `named` | When the faults end, the swarm converges or names what it waits for. |
 
 pub(crate) mod changes;
 pub(crate) mod data;
 pub(crate) mod jobs;
 pub(crate) mod named;
+pub(crate) mod plans;
 pub(crate) mod standby;
 pub(crate) mod suspicions;
 mod updates;

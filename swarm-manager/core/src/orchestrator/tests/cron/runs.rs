@@ -111,6 +111,7 @@ fn a_node_that_returns_between_the_runs_of_a_global_job_waits_for_the_next() {
 fn a_dry_run_places_the_first_run() {
     let mut cluster = Cluster::new(&["n1"]);
     let spec = cron_job(ONCE, &[]);
-    let preview = control::preview_service(&cluster.store, spec, cluster.now, &mut cluster.rng);
+    let preview =
+        crate::dry_run::preview_service(&cluster.store, spec, cluster.now, &mut cluster.rng);
     assert_eq!(preview.unwrap().placed.len(), 1);
 }

@@ -1,0 +1,24 @@
+//! Dry runs: requests and the leader's controllers run on a copy of the store, so the result is what
+//! would happen if nothing else changes and every task starts.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `preview` | `service create --dry-run`: where the tasks would run |
+//! | `plan` | the requests of a deployment |
+//! | `outcome` | what has become of a service's tasks |
+//! | `changes` | the differences of two specifications |
+//! | `world` | the copy, its leader and its agents |
+
+mod changes;
+mod outcome;
+mod plan;
+mod preview;
+#[cfg(test)]
+mod tests;
+mod world;
+
+pub use plan::{Manager, plan_deployment};
+pub use preview::preview_service;
+
+/// Tasks that one dry run places at most. A user could ask for billions.
+const MAX_TASKS: u64 = 10_000;

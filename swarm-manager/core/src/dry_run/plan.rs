@@ -1,0 +1,237 @@
+//! The plan of a deployment. Its requests are made with the functions of [`control`], in the order of
+//! `stack deploy`.
+
+use alloc::{borrow::ToOwned as _, format, string::String, vec::Vec};
+
+use swarm_model::{
+    error::{Code, ControlError},
+    id::{Random, ServiceId},
+    requests::{
+        DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, PlanAction,
+        PlanKind, PlanRefusal, PlanStep, find_service,
+    },
+    store::{Change, Draft, Object, Store, Transaction},
+    time::Timestamp,
+    types::{FileKind, STACK_LABEL, ServiceSpec},
+};
+
+use super::{MAX_TASKS, outcome, world::World};
+use crate::{
+    allocator::{allocate_network, allocate_service},
+    control,
+};
+
+/// What a plan needs of the manager that computes it.
+#[derive(Clone, Copy, derive_more::Debug)]
+pub struct Manager<'a> {
+    /// The client's name as the author of changes.
+    pub author: &'a str,
+    /// The time.
+    pub now: Timestamp,
+    /// The check of every write: whether all managers can read it.
+    #[debug(skip)]
+    pub check_write: &'a dyn Fn(&Store, &Transaction) -> Result<(), ControlError>,
+    /// Whether the time for following rollouts is up.
+    #[debug(skip)]
+    pub is_late: &'a dyn Fn() -> bool,
+}
+
+/// What `deployment` would do to `store`.
+pub fn plan_deployment(
+    store: &Store,
+    deployment: &Deployment,
+    manager: Manager<'_>,
+    rng: &mut dyn Random,
+) -> DeploymentPlan {
+    let mut world = World::new(store, manager.now, rng, manager.is_late);
+    let nodes = store.nodes().count() as u64;
+    let tasks = (deployment.services.iter()).map(|it| it.spec.mode.concurrent_tasks());
+    let tasks = tasks.fold(0, |sum: u64, it| sum.saturating_add(it.unwrap_or(nodes)));
+    world.is_cut_short = tasks > MAX_TASKS;
+    let mut planner = Planner {
+        world,
+        manager,
+        deployment,
+    };
+    match planner.steps(store) {
+        Ok(steps) => DeploymentPlan {
+            steps,
+            omits_placement: planner.world.is_cut_short && !deployment.checks_only,
+            refusal: None,
+        },
+        Err(refusal) => DeploymentPlan {
+            refusal: Some(refusal),
+            ..DeploymentPlan::default()
+        },
+    }
+}
+
+struct Planner<'a> {
+    world: World<'a>,
+    manager: Manager<'a>,
+    deployment: &'a Deployment,
+}
+
+fn refused(kind: PlanKind, name: &str) -> impl FnOnce(ControlError) -> PlanRefusal {
+    move |error| PlanRefusal {
+        kind,
+        name: name.to_owned(),
+        message: error.message,
+    }
+}
+
+fn step(kind: PlanKind, name: &str, action: PlanAction) -> PlanStep {
+    PlanStep {
+        kind,
+        name: name.to_owned(),
+        action,
+        ..PlanStep::default()
+    }
+}
+
+impl Planner<'_> {
+    fn steps(&mut self, before: &Store) -> Result<Vec<PlanStep>, PlanRefusal> {
+        let (deployment, mut steps, mut services) = (self.deployment, Vec::new(), Vec::new());
+        for name in &deployment.removed {
+            let id = self
+                .remove(name)
+                .map_err(refused(PlanKind::Service, name))?;
+            let removal = step(PlanKind::Service, name, PlanAction::Remove);
+            steps.push(outcome::of_removal(before, &id, removal));
+        }
+        for network in &deployment.networks {
+            let (kind, name) = (PlanKind::Network, &network.spec.annotations.name);
+            self.network(network).map_err(refused(kind, name))?;
+            steps.push(step(kind, name, PlanAction::Create));
+        }
+        for file in &deployment.files {
+            let name = &file.spec.annotations.name;
+            steps.push(self.file(file).map_err(refused(file.kind.into(), name))?);
+        }
+        for service in &deployment.services {
+            let requested = self.service(service).or_else(|_| {
+                // A client waits for a port that another service gives up once its rollout may begin.
+                self.world.run();
+                self.service(service)
+            });
+            let name = &service.spec.annotations.name;
+            let id = requested.map_err(refused(PlanKind::Service, name))?;
+            services.extend(self.world.store.service(&id).cloned());
+            self.allocate(|draft| drop(allocate_service(draft, &id)));
+        }
+        if !deployment.checks_only {
+            self.world.run();
+            let outcomes = services.iter();
+            steps.extend(outcomes.map(|it| outcome::of_service(before, it, &self.world)));
+        }
+        Ok(steps)
+    }
+
+    fn write(&mut self, transaction: Transaction) -> Result<(), ControlError> {
+        (self.manager.check_write)(&self.world.store, &transaction)?;
+        self.world.apply(transaction)
+    }
+
+    /// The leader acts between two requests. The next one's checks depend on its allocations alone.
+    fn allocate(&mut self, allocate: impl FnOnce(&mut Draft<'_>)) {
+        let mut draft = Draft::new(&self.world.store, self.world.now);
+        allocate(&mut draft);
+        let transaction = draft.into_transaction();
+        drop(self.world.apply(transaction));
+        while !self.deployment.checks_only && self.world.lead() {}
+    }
+
+    fn remove(&mut self, name: &str) -> Result<ServiceId, ControlError> {
+        let id = find_service(&self.world.store, name)?.id.clone();
+        self.write(control::remove_service(
+            &self.world.store,
+            &id,
+            self.world.now,
+        )?)?;
+        Ok(id)
+    }
+
+    fn network(&mut self, NewNetwork { id, spec }: &NewNetwork) -> Result<(), ControlError> {
+        let World {
+            store, now, rng, ..
+        } = &mut self.world;
+        let (_, mut created) = control::create_network(store, spec.clone(), *now, *rng)?;
+        for change in &mut created.changes {
+            if let Change::Put {
+                object: Object::Network(network),
+                ..
+            } = change
+            {
+                network.id.clone_from(id);
+            }
+        }
+        self.write(created)?;
+        self.allocate(|draft| drop(allocate_network(draft, id)));
+        Ok(())
+    }
+
+    fn file(&mut self, file: &DeployedFile) -> Result<PlanStep, ControlError> {
+        let World {
+            store, now, rng, ..
+        } = &mut self.world;
+        let (kind, spec, wanted) = (file.kind, &file.spec, &file.spec.annotations);
+        let mut step = step(kind.into(), &wanted.name, PlanAction::Create);
+        let Some(known) = store.file_by_name(kind, &wanted.name) else {
+            let (_, created) = control::create_file(store, kind, spec.clone(), *now, *rng)?;
+            return self.write(created).map(|()| step);
+        };
+        let labels = &known.spec.annotations.labels;
+        step.new_content = !spec.has_content_of(&known.spec);
+        if step.new_content && labels.get(STACK_LABEL) != wanted.labels.get(STACK_LABEL) {
+            let (kind, name) = (kind.name(), &wanted.name);
+            let text = format!(
+                "{kind} {name} exists outside this stack with other content: declare it as external, or give it another name"
+            );
+            return Err(ControlError::new(Code::AlreadyExists, text));
+        }
+        (step.action, step.summary) = match (step.new_content, *labels == wanted.labels) {
+            (true, _) => (PlanAction::Update, "new content".into()),
+            (false, false) => (PlanAction::Update, "new labels".into()),
+            (false, true) => (PlanAction::Keep, String::new()),
+        };
+        let (id, version) = (&known.id, known.meta.version);
+        let (_, updated) = control::deploy_file(store, kind, id, version, spec, *now, *rng)?;
+        self.write(updated).map(|()| step)
+    }
+
+    fn service(&mut self, service: &DeployedService) -> Result<ServiceId, ControlError> {
+        let spec = self.with_files(service.spec.clone());
+        let World {
+            store, now, rng, ..
+        } = &mut self.world;
+        let (id, transaction) = match store.service_by_name(&spec.annotations.name) {
+            None => control::create_service(store, spec, *now, *rng)?,
+            Some(known) => {
+                let (id, version, author) = (&known.id, known.meta.version, self.manager.author);
+                let rollback = service.rollback;
+                let updated =
+                    control::update_service(store, id, version, spec, rollback, author, *now);
+                (id.clone(), updated?)
+            }
+        };
+        self.write(transaction)?;
+        self.world.follow(&id);
+        Ok(id)
+    }
+
+    /// Gives a service the versions that the deployment's secrets and configs have now.
+    fn with_files(&self, mut spec: ServiceSpec) -> ServiceSpec {
+        for DeployedFile { kind, spec: file } in &self.deployment.files {
+            let (name, container) = (&file.annotations.name, &mut spec.task.container);
+            let references = match kind {
+                FileKind::Secret => &mut container.secrets,
+                FileKind::Config => &mut container.configs,
+            };
+            for reference in references.iter_mut().filter(|it| it.name == *name) {
+                let stored = self.world.store.file_by_name(*kind, name);
+                reference.file = stored.map(|it| it.id.clone()).unwrap_or_default();
+            }
+        }
+        spec
+    }
+}

@@ -1,0 +1,362 @@
+//! Plans of single changes. `edits` compares plans with what then happens.
+
+mod edits;
+
+use alloc::{format, string::String, vec::Vec};
+use core::{cell::Cell, time::Duration};
+
+use swarm_model::{
+    labels::{cron, start},
+    requests::{DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork},
+    types::{
+        FileKind, FileReference, STACK_LABEL, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
+    },
+};
+
+use super::{Manager, plan_deployment};
+use crate::{
+    fixtures::{SeededRandom, attach, file_spec, id, network_spec, port, publish, service_spec},
+    testing::Cluster,
+    volumes::tests::{World, constrain, database, mount, scale},
+};
+
+const JOB: ServiceMode = ServiceMode::ReplicatedJob {
+    max_concurrent: 1,
+    total_completions: 2,
+};
+
+fn plan_until(
+    cluster: &Cluster,
+    deployment: &Deployment,
+    is_late: &dyn Fn() -> bool,
+) -> DeploymentPlan {
+    let manager = Manager {
+        author: "admin",
+        now: cluster.now,
+        check_write: &swarm_model::feature_level::check_write,
+        is_late,
+    };
+    plan_deployment(
+        &cluster.store,
+        deployment,
+        manager,
+        &mut SeededRandom::new(99),
+    )
+}
+
+fn of(specs: impl IntoIterator<Item = ServiceSpec>) -> Deployment {
+    let rollback = false;
+    let services = specs
+        .into_iter()
+        .map(|spec| DeployedService { spec, rollback });
+    Deployment {
+        services: services.collect(),
+        ..Deployment::default()
+    }
+}
+
+fn lines(cluster: &Cluster, deployment: &Deployment) -> Vec<String> {
+    let plan = plan_until(cluster, deployment, &|| false);
+    let refusal = plan
+        .refusal
+        .map(|it| format!("{}: {}", it.name, it.message));
+    let steps = plan.steps.into_iter().flat_map(|it| {
+        let head = format!("{:?} {}: {}", it.action, it.name, it.summary);
+        let warnings = it.warnings.into_iter().map(|it| format!("! {it}"));
+        [head].into_iter().chain(it.details).chain(warnings)
+    });
+    refusal.into_iter().chain(steps).collect()
+}
+
+fn edited(world: &World, name: &str, edit: impl FnOnce(&mut ServiceSpec)) -> Vec<String> {
+    let mut spec = world
+        .cluster
+        .store
+        .service_by_name(name)
+        .unwrap()
+        .spec
+        .clone();
+    edit(&mut spec);
+    lines(&world.cluster, &of([spec]))
+}
+
+fn new_image(spec: &mut ServiceSpec) {
+    spec.task.container.image = "nginx:2".into();
+}
+
+const GAP: &str = "gap: no task serves until a new one has started";
+const IMAGE: &str = "image: nginx:1 -> nginx:2";
+
+#[test]
+fn a_rollout_is_counted_whole_with_its_order_and_its_gap() {
+    let mut world = World::new();
+    world.create(service_spec("web", 3));
+    let with = |parallelism, order| {
+        edited(&world, "web", |spec| {
+            new_image(spec);
+            spec.update = Some(UpdateConfig {
+                parallelism,
+                order,
+                delay: Duration::from_hours(1),
+                ..UpdateConfig::default()
+            });
+        })
+    };
+    let order = |pace| format!("order: web.1, web.2, web.3; {pace}");
+    assert_eq!(
+        with(2, UpdateOrder::StartFirst),
+        [
+            "Update web: replaces 3 tasks, start-first",
+            IMAGE,
+            &order("2 at a time, 1h0m0s apart")
+        ]
+    );
+    let at_once = with(0, UpdateOrder::StopFirst);
+    assert_eq!(at_once[0], "Update web: replaces 3 tasks, stop-first");
+    assert!(
+        at_once[2].ends_with("; all at once") && at_once[3] == GAP,
+        "{at_once:?}"
+    );
+    let smaller = edited(&world, "web", |spec| {
+        new_image(spec);
+        scale(spec, 1);
+    });
+    assert_eq!(
+        smaller,
+        [
+            "Update web: replaces 1 task, stop-first, stops 2 tasks",
+            IMAGE,
+            "replicas: 3 -> 1",
+            GAP
+        ]
+    );
+    assert_eq!(edited(&world, "web", |_| {}), ["Keep web: "]);
+}
+
+#[test]
+fn volumes_decide_order_moves_waits_and_starts_without_data() {
+    let elsewhere = |policy| {
+        let (world, _) = World::with(database("db", policy));
+        edited(&world, "db", |spec| constrain(spec, "n3"))
+    };
+    let head = "Update db: replaces 1 task, stop-first";
+    assert_eq!(
+        elsewhere(""),
+        [
+            head,
+            GAP,
+            "! db.1 would start without the data of volume data, which is on n2"
+        ]
+    );
+    assert_eq!(
+        elsewhere("move"),
+        [head, GAP, "volume data moves from n2 to n3"]
+    );
+    let kept = elsewhere("keep");
+    let waits = |it: &String| it.starts_with("! 1 task would wait: volume data is on n2");
+    assert!(kept.iter().any(waits), "{kept:?}");
+
+    let (world, _) = World::with(database("db", "keep"));
+    let renamed = edited(&world, "db", |spec| {
+        spec.task.container.mounts = [mount("rows")].into();
+    });
+    assert_eq!(renamed, [head, "volume at /4: data -> rows", GAP]);
+    let overlapping = edited(&world, "db", |spec| {
+        new_image(spec);
+        spec.update.get_or_insert_default().order = UpdateOrder::StartFirst;
+    });
+    assert_eq!(overlapping, [head, IMAGE, GAP]);
+}
+
+#[test]
+fn jobs_run_again_unless_they_have_a_schedule_and_rollouts_wait_for_them() {
+    let (mut migrate, mut backup) = (service_spec("migrate", 1), service_spec("backup", 1));
+    (migrate.mode, backup.mode) = (JOB, JOB);
+    (backup.annotations.labels).insert(cron::SCHEDULE.into(), "* * * * *".into());
+    let mut app = service_spec("app", 1);
+    (app.annotations.labels).insert(start::AFTER.into(), "migrate:completed".into());
+    let mut world = World::new();
+    let mut specs = [migrate, backup, app];
+    let (run, image) = ("Run migrate: starts 2 tasks", "image: nginx:1");
+    let after = "starts after: migrate:completed";
+    assert_eq!(
+        lines(&world.cluster, &of(specs.clone())),
+        [
+            run,
+            image,
+            "Create backup: runs only on its schedule",
+            image,
+            "Create app: starts 1 task",
+            image,
+            after
+        ]
+    );
+    for spec in specs.clone() {
+        world.create(spec);
+    }
+    assert_eq!(
+        lines(&world.cluster, &of(specs.clone())),
+        [run, "Keep backup: ", "Keep app: "]
+    );
+    constrain(&mut specs[0], "n9");
+    new_image(&mut specs[2]);
+    let blocked = lines(&world.cluster, &of(specs));
+    assert!(
+        blocked[1].starts_with("! 1 task would wait: no suitable node"),
+        "{blocked:?}"
+    );
+    assert_eq!(
+        blocked[3..],
+        [
+            "Update app: replaces 1 task",
+            IMAGE,
+            after,
+            "! its rollout would not begin: waiting for migrate to complete"
+        ]
+    );
+}
+
+#[test]
+fn services_may_use_new_objects_and_ports_that_others_give_up_and_no_value_is_shown() {
+    let mut world = World::new();
+    let mut old = service_spec("old", 1);
+    old.endpoint = Some(publish(&[port(8080, 80)]));
+    world.create(old.clone());
+    let mut web = service_spec("web", 1);
+    web.task.container.env = ["KEPT=planted", "GONE=planted", "PASSWORD=planted"]
+        .map(String::from)
+        .into();
+    world.create(web.clone());
+    web.endpoint = old.endpoint;
+    web.task.container.env = ["KEPT=planted", "NEW=planted", "PASSWORD=planted2"]
+        .map(String::from)
+        .into();
+    web.task.networks.push(attach(&id("back")));
+    web.task.container.secrets.push(FileReference {
+        name: "key".into(),
+        target: "key".into(),
+        ..FileReference::default()
+    });
+    let labels = [("traefik.users", "planted"), ("swarm.policy.allow", "none")];
+    web.annotations.labels = labels
+        .map(|(name, value)| (name.into(), value.into()))
+        .into();
+    let mut deployment = of([web]);
+    deployment.networks.push(NewNetwork {
+        id: id("back"),
+        spec: network_spec("back"),
+    });
+    deployment.files.push(DeployedFile {
+        kind: FileKind::Secret,
+        spec: file_spec("key"),
+    });
+    let refused = lines(&world.cluster, &deployment);
+    assert!(
+        refused[0].starts_with("web: port '8080' is already in use by service 'old'"),
+        "{refused:?}"
+    );
+    deployment.removed.push("old".into());
+    assert_eq!(
+        lines(&world.cluster, &deployment),
+        [
+            "Remove old: stops 1 task",
+            "Create back: ",
+            "Create key: ",
+            "Update web: replaces 1 task, stop-first",
+            "ports: (unset) -> 8080:80/tcp",
+            "environment: +NEW ~PASSWORD -GONE",
+            "secrets: +key",
+            "networks: +back",
+            "label swarm.policy.allow: (unset) -> none",
+            "labels: +traefik.users",
+            GAP,
+        ]
+    );
+}
+
+#[test]
+fn only_a_stacks_own_secret_gets_new_content_which_replaces_its_tasks() {
+    for stack in [Some("shop"), None] {
+        let mut world = World::new();
+        let mut spec = file_spec("key");
+        (spec.annotations.labels).extend(stack.map(|it| (STACK_LABEL.into(), it.into())));
+        let Cluster {
+            store, now, rng, ..
+        } = &mut world.cluster;
+        let made = crate::control::create_file(store, FileKind::Secret, spec.clone(), *now, rng);
+        let (file, transaction) = made.unwrap();
+        world.cluster.commit(transaction);
+        let mut web = service_spec("web", 1);
+        web.task.container.secrets.push(FileReference {
+            file,
+            name: "key".into(),
+            target: "key".into(),
+            ..FileReference::default()
+        });
+        world.create(web.clone());
+        let mut deployment = of([web]);
+        let kind = FileKind::Secret;
+        deployment.files.push(DeployedFile { kind, spec });
+        assert_eq!(
+            lines(&world.cluster, &deployment),
+            ["Keep key: ", "Keep web: "]
+        );
+        let spec = &mut deployment.files[0].spec;
+        spec.data = b"other".to_vec().into();
+        (spec.annotations.labels).insert(STACK_LABEL.into(), "shop".into());
+        let expected: &[&str] = match stack {
+            Some(_) => &[
+                "Update key: new content",
+                "Update web: replaces 1 task, stop-first",
+                "secrets: ~key",
+                GAP,
+            ],
+            None => &[
+                "key: secret key exists outside this stack with other content: declare it as external, or give it another name",
+            ],
+        };
+        assert_eq!(lines(&world.cluster, &deployment), expected);
+    }
+}
+
+#[test]
+fn a_plan_names_what_it_undoes_and_the_rollback_that_it_replaces() {
+    let mut world = World::new();
+    let web = world.create(service_spec("web", 1));
+    world.update(&web, |spec| scale(spec, 2));
+    let undone = [
+        "Update web: replaces no task, stops 1 task",
+        "replicas: 2 -> 1",
+        "undoes the service's last change, which has scaled it",
+    ];
+    assert_eq!(edited(&world, "web", |spec| scale(spec, 1)), undone);
+    let mut rollback = of([service_spec("web", 7)]);
+    rollback.services[0].rollback = true;
+    assert_eq!(lines(&world.cluster, &rollback), undone);
+    assert_eq!(
+        edited(&world, "web", |_| {}),
+        [
+            "Keep web: ",
+            "deploying it again replaces the version to which a rollback returns"
+        ]
+    );
+}
+
+#[test]
+fn a_rollout_that_is_too_large_or_too_slow_is_counted_without_placement() {
+    let mut world = World::new();
+    world.create(service_spec("web", 30));
+    let steps = Cell::new(0);
+    let is_late = || steps.replace(steps.get() + 1) > 20;
+    for (replicas, is_late) in [(10_001, &(|| false) as &dyn Fn() -> bool), (30, &is_late)] {
+        let mut spec = service_spec("web", replicas);
+        new_image(&mut spec);
+        let plan = plan_until(&world.cluster, &of([spec]), is_late);
+        let step = &plan.steps[0];
+        assert!(plan.omits_placement && step.warnings.is_empty(), "{plan:?}");
+        assert_eq!(
+            (step.replaced, step.started, step.stopped),
+            (30, replicas - 30, 0)
+        );
+    }
+}
