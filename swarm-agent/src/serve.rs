@@ -19,6 +19,7 @@ use tracing::{info, warn};
 
 use crate::{
     api_socket::Claim,
+    cluster::manager_process::command_line::ManagerCommandLine,
     cluster::{context::Parts, node_key::NodeKey},
     config::{Options, containers::connect_containerd},
     engine::{Installed, LocalHost},
@@ -108,6 +109,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let networks = Arc::clone(parts.network.plugins());
     let managed = ManagedPlugins::resume(directory, runner, callable, executor, networks).await;
     let state_dir = parts.options.state_dir.clone();
+    let command_line = Arc::new(ManagerCommandLine::new(&parts.options));
     watch_health(&parts);
     let host = LocalHost::resume(parts).await?;
     let maintenance = crate::engine::admin::bind(&maintenance)?;
@@ -119,6 +121,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
         warn!(%error, "cannot notify systemd that the agent is ready");
     }
     let api = crate::engine::api(host.clone()).with_tls_address(tls_address);
+    let api = api.with_command_line(command_line);
     let api = api.with_plugins(Arc::new(Installed(Arc::clone(&managed))));
     let api = api.with_page(Bundle::of(&std::env::current_exe()?), state_dir);
     tokio::select! {

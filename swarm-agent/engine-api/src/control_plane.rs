@@ -20,7 +20,9 @@ use swarm_model::{
     autolock::SecretKey,
     error::ControlError,
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    requests::{Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange},
+    requests::{
+        Deployment, DeploymentPlan, Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange,
+    },
     types::{
         ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
         ServiceSpec, StoredFile, Task, User, UserSpec, Version, Volume,
@@ -115,6 +117,12 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// Returns where the tasks of a service would run, without creating it.
     async fn preview_service(&self, spec: ServiceSpec) -> Result<Preview, ControlError>;
+
+    /// Returns what a deployment would do, without changing anything.
+    async fn plan_deployment(
+        &self,
+        deployment: &Deployment,
+    ) -> Result<DeploymentPlan, ControlError>;
 
     /// Replaces a service's specification; with `rollback` by its previous one, whatever `spec`
     /// says.

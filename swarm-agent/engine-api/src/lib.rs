@@ -39,10 +39,10 @@ pub use control_plane::{
     ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
 };
 pub use host::{
-    AttachSession, Bans, Builder, BuiltImage, Containers, ExecSession, FileStream, Host, HostError,
-    HostInit, HostJoin, HostRestore, Images, ImportSource, Lifecycle, Networks, PluginChange,
-    PluginTarget, Plugins, PullEvent, PushEvent, RemoveOptions, StopOptions, Swarm, System,
-    Volumes, WaitCondition,
+    AttachSession, Bans, Builder, BuiltImage, CommandLine, Containers, ExecSession, FileStream,
+    Host, HostError, HostInit, HostJoin, HostRestore, Images, ImportSource, Lifecycle, Networks,
+    PluginChange, PluginTarget, Plugins, PullEvent, PushEvent, RemoveOptions, StopOptions, Swarm,
+    System, Volumes, WaitCondition,
 };
 pub use metrics::serve_metrics;
 pub use page::Bundle;

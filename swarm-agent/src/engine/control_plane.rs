@@ -25,7 +25,9 @@ use swarm_model::{
     error::{Code, ControlError},
     feature_level::PIPELINE_USERS,
     id::{FileId, NetworkId, NodeId, ServiceId},
-    requests::{Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange},
+    requests::{
+        Deployment, DeploymentPlan, Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange,
+    },
     types::{
         CertificateIssuer, ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node,
         NodeSpec, NodeTls, Role, Service, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
@@ -158,6 +160,13 @@ impl ControlPlane for Cluster {
 
     async fn preview_service(&self, spec: ServiceSpec) -> Result<Preview, ControlError> {
         self.member.control().preview_service(&spec).await
+    }
+
+    async fn plan_deployment(
+        &self,
+        deployment: &Deployment,
+    ) -> Result<DeploymentPlan, ControlError> {
+        self.writer().plan_deployment(deployment).await
     }
 
     async fn update_service(

@@ -3,6 +3,7 @@
 
 mod bans;
 mod builder;
+mod command_line;
 mod containers;
 mod error;
 mod images;
@@ -16,6 +17,7 @@ mod volumes;
 use axum::body::Bytes;
 pub use bans::Bans;
 pub use builder::{Builder, BuiltImage};
+pub use command_line::CommandLine;
 pub use containers::{AttachSession, Containers, ExecSession};
 pub use error::HostError;
 use futures::stream::BoxStream;

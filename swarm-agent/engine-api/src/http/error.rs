@@ -10,7 +10,7 @@ use crate::http::request::json_body;
 
 /// Why a request failed. Handlers return every kind of error with `?`.
 #[derive(Debug)]
-pub(crate) struct ApiError(HttpError);
+pub(crate) struct ApiError(pub(crate) HttpError);
 
 impl<E: Into<HttpError>> From<E> for ApiError {
     fn from(error: E) -> Self {

@@ -82,7 +82,15 @@ pub(crate) async fn service_networks(
     api: &Api,
     spec: &ServiceSpec,
 ) -> Result<ResolvedNetworks, ApiError> {
-    let mut resolved = ResolvedNetworks::new();
+    further_networks(api, spec, ResolvedNetworks::new()).await
+}
+
+/// The same, added to those that are `resolved` already.
+pub(crate) async fn further_networks(
+    api: &Api,
+    spec: &ServiceSpec,
+    mut resolved: ResolvedNetworks,
+) -> Result<ResolvedNetworks, ApiError> {
     for target in spec.network_targets() {
         if resolved.contains_key(target) {
             continue;

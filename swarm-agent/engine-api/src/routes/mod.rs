@@ -17,6 +17,7 @@ mod networks;
 mod page;
 mod plugins;
 mod release;
+mod stacks;
 mod swarm;
 pub(crate) mod system;
 mod volumes;
@@ -25,12 +26,23 @@ use axum::{
     Extension, Router,
     extract::{Request, State},
 };
-use swarm_api::{HttpError, swarm::extensions::bundle::PATH as BUNDLE_PATH};
+use swarm_api::{
+    HttpError,
+    swarm::extensions::{
+        bundle::PATH as BUNDLE_PATH,
+        stack::{DEPLOY_PATH, PLAN_PATH},
+    },
+};
 
 pub(crate) use self::swarm::problems::current as current_problems;
 use crate::{
     Api, Route,
-    access::{Audit::Discloses, Caller, Permission::Admin, Routes, Subject},
+    access::{
+        Audit::{Changes, Discloses},
+        Caller,
+        Permission::Admin,
+        Routes, Subject,
+    },
     http::{
         error::ApiError,
         request::{HandlerResult, discard_body},
@@ -58,12 +70,23 @@ fn all() -> Routes {
         .merge(plugins::routes())
         .merge(bans::routes())
         .merge(page::routes())
+        .post(PLAN_PATH, Admin, Discloses(Subject::Service), plan_stack)
+        .post(DEPLOY_PATH, Admin, Changes(Subject::Service), deploy_stack)
         .post(BUNDLE_PATH, Admin, Discloses(Subject::Swarm), bundle)
 }
 
 /// The bundle is made of the replies of other routes.
 async fn bundle(State(api): State<Api>, Extension(caller): Extension<Caller>) -> HandlerResult {
     bundle::collect(api.clone(), router(api), caller).await
+}
+
+/// A stack file is planned and deployed through the other routes.
+async fn plan_stack(State(api): State<Api>, request: Request) -> HandlerResult {
+    stacks::run(api.clone(), router(api), request, stacks::Goal::Plan).await
+}
+
+async fn deploy_stack(State(api): State<Api>, request: Request) -> HandlerResult {
+    stacks::run(api.clone(), router(api), request, stacks::Goal::Deploy).await
 }
 
 async fn page_not_found(request: Request) -> ApiError {

@@ -251,17 +251,7 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     preconditions::check_manager(&api.swarm.membership().await).map_err(refuse_creation)?;
     let name = request.name.clone();
     let taken = || name_taken(&name);
-    let local = api.networks.local_networks().await?;
-    if local.iter().any(|network| network.name() == request.name) {
-        return Err(taken().into());
-    }
-    network::check_name(&request.name)?;
-    if !request.config_name().is_empty() {
-        let config = find_config(&local, request.config_name());
-        config.map_err(|missing| HttpError::new(404, missing.to_string()))?;
-    }
-    let mut spec = request.into_core()?;
-    spec.has_global_driver = has_global_driver;
+    let spec = swarm_spec(&api, request, has_global_driver).await?;
     let services = labels::selectable(&api, &spec.annotations.labels).await?;
     let mut warnings = review::network_warnings(&spec.annotations, &services);
     warnings.extend(network::warnings(&spec));
@@ -276,9 +266,32 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     reply_created(id.to_string(), &name, &warnings)
 }
 
+/// The specification of a new network of the swarm, after the checks that only this node can make.
+pub(super) async fn swarm_spec(
+    api: &Api,
+    request: NetworkCreate,
+    has_global_driver: bool,
+) -> Result<swarm_model::types::NetworkSpec, ApiError> {
+    let local = api.networks.local_networks().await?;
+    if local.iter().any(|network| network.name() == request.name) {
+        return Err(name_taken(&request.name).into());
+    }
+    network::check_name(&request.name)?;
+    if !request.config_name().is_empty() {
+        let config = find_config(&local, request.config_name());
+        config.map_err(|missing| HttpError::new(404, missing.to_string()))?;
+    }
+    let mut spec = request.into_core()?;
+    spec.has_global_driver = has_global_driver;
+    Ok(spec)
+}
+
 /// Gives the request the scope of its driver, if that is a plugin with global scope. Returns whether
 /// it is.
-async fn follow_plugin(api: &Api, request: &mut NetworkCreate) -> Result<bool, ApiError> {
+pub(super) async fn follow_plugin(
+    api: &Api,
+    request: &mut NetworkCreate,
+) -> Result<bool, ApiError> {
     let driver = request.driver();
     let Some(plugin) = driver.plugin() else {
         return Ok(false);

@@ -14,8 +14,8 @@ use axum::extract::FromRef;
 
 use self::{event_bus::EventBus, exec_store::ExecStore, resolved_images::ResolvedImages};
 use crate::{
-    Bans, Builder, Containers, ControlPlane, Host, Images, Lifecycle, Networks, Plugins, Swarm,
-    System, Volumes,
+    Bans, Builder, CommandLine, Containers, ControlPlane, Host, Images, Lifecycle, Networks,
+    Plugins, Swarm, System, Volumes,
 };
 
 /// The state of the router. A handler extracts the parts that it uses, for example
@@ -34,6 +34,7 @@ pub struct Api {
     pub(crate) builder: Arc<dyn Builder>,
     pub(crate) plugins: Option<Arc<dyn Plugins>>,
     pub(crate) page: Option<Arc<dyn page::Page>>,
+    pub(crate) command_line: Option<Arc<dyn CommandLine>>,
     pub(crate) events: EventBus,
     pub(crate) execs: ExecStore,
     pub(crate) matrix: matrix::MatrixPolls,
@@ -62,6 +63,7 @@ impl Api {
             builder,
             plugins: None,
             page: None,
+            command_line: None,
             events: EventBus::default(),
             execs: ExecStore::default(),
             matrix: matrix::MatrixPolls::default(),
@@ -75,6 +77,13 @@ impl Api {
     #[must_use]
     pub fn with_plugins(mut self, plugins: Arc<dyn Plugins>) -> Self {
         self.plugins = Some(plugins);
+        self
+    }
+
+    /// Lets admins deploy uploaded stack files.
+    #[must_use]
+    pub fn with_command_line(mut self, command_line: Arc<dyn CommandLine>) -> Self {
+        self.command_line = Some(command_line);
         self
     }
 

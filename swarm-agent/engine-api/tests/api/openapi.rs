@@ -12,8 +12,10 @@ use swarm_api::{
             bundle::DiagnosticBundle,
             containers::StandaloneContainer,
             page::{PageLink, PageLinkRequest, PageLogin, PageSession, SESSION_PATH},
+            plan::{Plan, PlanRefusal, PlanStep},
             problem::{ManagerSummary, Problem, Problems, Status, StatusCounts},
             rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
+            stack::{StackReply, StackUpload},
             stats::{NodeUsage, ServiceUsage, TaskUsage},
             user::{UserCreated, UserInfo, UserRenewal, UserRequest, UserUpdate},
             volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, VolumeStandby},
@@ -102,6 +104,7 @@ fn every_schema_has_the_members_of_its_type() {
         LastNetworkTest NodeUsage Problem Problems ServiceUsage TaskUsage
         ManagerSummary Status StatusCounts
         FileContent FileRotation RotatedService
+        Plan PlanRefusal PlanStep StackReply StackUpload
         PlannedMove RebalancePlan RebalanceRequest StayingService
         PageLink PageLinkRequest PageLogin PageSession StandaloneContainer
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference

@@ -179,3 +179,34 @@ async fn the_role_release_gets_a_health_checks_output_only_with_the_logs() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_role_release_gets_plans_only_of_what_it_may_do_and_confirms_no_guess() {
+    let (_engine, ci) = shop().await;
+    let plan = async |body: Value| call(&ci, Method::POST, "/swarm.v1/plan", &body).await;
+    let of = |spec: Value| json!({"Services": [{"Spec": spec}]});
+    audit_log::take();
+    let own = plan(of(of_shop("app", "registry.example/app:2", "own")))
+        .await
+        .json();
+    let image = "image: registry.example/app:1 -> registry.example/app:2";
+    assert_eq!(
+        (&own["Changed"], &own["Steps"][0]["Details"]),
+        (&json!(true), &json!([image]))
+    );
+    let lines = audit_log::take();
+    assert!(
+        lines.len() == 1 && lines[0].contains("object=app"),
+        "{lines:?}"
+    );
+    for body in [
+        of(of_shop("app", "registry.example/app:1", "other")),
+        of(of_shop("db", "postgres:18", "planted")),
+        of(of_shop("db", "postgres:18", "guess")),
+        of(of_shop("new", "postgres:18", "")),
+        json!({"Secrets": [{"Name": "key", "Data": PLANTED}]}),
+        json!({"Remove": ["app"]}),
+    ] {
+        assert_eq!(plan(body.clone()).await.status, 403, "{body}");
+    }
+}

@@ -3,6 +3,7 @@
 //! purpose, because every restart of a manager may cost the swarm an election. An agent that starts
 //! beside a running manager adopts it, unless its binary was replaced meanwhile.
 
+pub(crate) mod command_line;
 pub(crate) mod failure;
 mod log;
 mod user;

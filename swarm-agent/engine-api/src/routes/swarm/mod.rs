@@ -13,6 +13,7 @@ mod matrix;
 mod network_test;
 mod node_reports;
 mod nodes;
+mod plan;
 pub(super) mod problems;
 mod secrets_configs;
 mod services;
@@ -27,6 +28,7 @@ use swarm_api::{
         extensions::{
             backup::{BACKUP_PATH, RESTORE_PATH},
             containers::PATH as CONTAINERS_PATH,
+            plan::PATH as PLAN_PATH,
             problem::{PATH as PROBLEMS_PATH, STATUS_PATH},
             rebalance,
             stats::PATH as STATS_PATH,
@@ -97,6 +99,7 @@ fn object_routes() -> Routes {
         .get("/services", SERVICE, Reads(Subject::Service), services::list)
         .post("/services/create", Admin, Changes(Subject::Service), services::create)
         .post(service::PREVIEW_PATH, Admin, Reads(Subject::Service), services::preview)
+        .post(PLAN_PATH, Release, Discloses(Subject::Service), plan::plan)
         .post(rebalance::PATH, Admin, Changes(Subject::Service), services::rebalance)
         .get("/services/{id}", SERVICE, Reads(Subject::Service), services::inspect)
         .delete("/services/{id}", Admin, Changes(Subject::Service), services::remove)

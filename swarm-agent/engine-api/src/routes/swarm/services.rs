@@ -152,7 +152,7 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
 }
 
 /// Adds what the user should know about a service's labels, its published ports and its volumes.
-async fn warnings(
+pub(super) async fn warnings(
     api: &Api,
     spec: &types::ServiceSpec,
     mut warnings: Vec<String>,

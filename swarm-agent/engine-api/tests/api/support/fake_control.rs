@@ -25,7 +25,7 @@ use swarm_model::{
     autolock::SecretKey,
     error::{Code, ControlError, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
-    requests::{PlacedTasks, Preview},
+    requests::{Deployment, DeploymentPlan, PlacedTasks, Preview},
     types::{
         ClusterSpec, FileData, FileKind, FileSpec, JobStatus, Network, NetworkSpec, Node, NodeSpec,
         Role, Service, ServiceMode, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
@@ -232,6 +232,24 @@ impl ControlPlane for FakeControl {
             placed: placed.collect(),
             ..Preview::default()
         })
+    }
+
+    async fn plan_deployment(&self, deployment: &Deployment) -> Result<DeploymentPlan> {
+        let state = self.0.lock();
+        let services = state.services.values().cloned();
+        let objects = services.map(|it| swarm_model::store::Object::Service(Box::new(it)));
+        let store = swarm_model::store::Store::from((u64::from(u32::MAX), objects.collect()));
+        drop(state);
+        let manager = swarm_manager_core::dry_run::Manager {
+            author: "",
+            now: swarm_model::time::Timestamp(1),
+            check_write: &|_, _| Ok(()),
+            is_late: &|| false,
+        };
+        let rng = &mut Counter(0);
+        Ok(swarm_manager_core::dry_run::plan_deployment(
+            &store, deployment, manager, rng,
+        ))
     }
 
     async fn create_service(&self, spec: ServiceSpec) -> Result<ServiceId> {
@@ -583,5 +601,20 @@ impl ControlPlane for FakeControl {
 
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
         super::fake_agents::reply(node, request)
+    }
+}
+
+/// The identifiers of a dry run need only differ.
+struct Counter(u64);
+
+impl swarm_model::id::Random for Counter {
+    fn fill(&mut self, bytes: &mut [u8]) {
+        self.0 += 1;
+        for (to, from) in bytes
+            .iter_mut()
+            .zip(self.0.to_le_bytes().into_iter().cycle())
+        {
+            *to = from;
+        }
     }
 }

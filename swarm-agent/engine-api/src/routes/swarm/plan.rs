@@ -1,0 +1,191 @@
+//! `/swarm.v1/plan`. Each body becomes a specification as in the route that would get it, and the
+//! leader does the rest. The role `release` gets the plan of the updates that it may make.
+
+use std::collections::BTreeMap;
+
+use axum::{
+    Extension,
+    extract::{Request, State},
+};
+use serde_json::Value;
+use swarm_api::{
+    HttpError, json,
+    network::NetworkCreate,
+    swarm::{
+        extensions::plan::{
+            Plan, PlanAction, PlanKind, PlanRefusal, PlanRequest, PlanService, other_changes,
+        },
+        secret_config::FileSpec,
+        service_spec::{ResolvedNetworks, ServiceSpec},
+    },
+};
+use swarm_model::{
+    id::ID_LEN,
+    requests::{DeployedFile, DeployedService, Deployment, NewNetwork},
+    types::{FileKind, Service},
+};
+
+use super::{local_images, services};
+use crate::{
+    Api, Role,
+    access::{Caller, audit},
+    http::{
+        error::ApiError,
+        request::{HandlerResult, json_request, ok, random_hex},
+    },
+    routes::{lookup, networks, release},
+};
+
+const WITHOUT_PLACEMENT: &str = "the rollouts are too large to be followed, so the plan omits placement: \
+    order, gaps, waiting tasks and moves of volumes";
+
+pub(crate) async fn plan(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    let request: PlanRequest = serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
+    let others = [&request.networks, &request.secrets, &request.configs];
+    let has_others = !request.remove.is_empty() || others.iter().any(|it| !it.is_empty());
+    if has_others && caller.role != Role::Admin {
+        let text = "the role release may only plan updates of its services";
+        return Err(HttpError::new(403, text).into());
+    }
+    lookup::manager(&api).await?;
+    let names: Vec<&str> = request.services.iter().map(|it| name(&it.spec)).collect();
+    audit::named(&names.join(","));
+    let services = api.control.services().await?.into_iter();
+    let mut planner = Planner {
+        api: &api,
+        caller: &caller,
+        services: (services.map(|it| (it.spec.annotations.name.clone(), it))).collect(),
+        networks: ResolvedNetworks::new(),
+        deployment: Deployment {
+            removed: request.remove.clone(),
+            checks_only: request.checks_only,
+            ..Deployment::default()
+        },
+    };
+    match planner.read(&request).await {
+        Ok(()) => ok(&planner.plan().await?),
+        // The caller's rights and the swarm's faults are not the deployment's.
+        Err((_, _, error)) if matches!(error.0.status(), 403 | 500 | 502..) => Err(error),
+        Err((kind, body, error)) => ok(&Plan {
+            refusal: Some(PlanRefusal {
+                kind,
+                name: name(body).to_owned(),
+                message: error.0.to_string(),
+            }),
+            ..Plan::default()
+        }),
+    }
+}
+
+fn name(body: &Value) -> &str {
+    body["Name"].as_str().unwrap_or_default()
+}
+
+struct Planner<'a> {
+    api: &'a Api,
+    caller: &'a Caller,
+    /// Those that exist, by name.
+    services: BTreeMap<String, Service>,
+    networks: ResolvedNetworks,
+    deployment: Deployment,
+}
+
+impl Planner<'_> {
+    /// Fails with the body that is refused.
+    async fn read<'r>(
+        &mut self,
+        request: &'r PlanRequest,
+    ) -> Result<(), (PlanKind, &'r Value, ApiError)> {
+        for body in &request.networks {
+            let added = self.add_network(body).await;
+            added.map_err(|error| (PlanKind::Network, body, error))?;
+        }
+        let files = [
+            (FileKind::Secret, &request.secrets),
+            (FileKind::Config, &request.configs),
+        ];
+        for (kind, bodies) in files {
+            for body in bodies {
+                let spec = FileSpec::from_json(body.to_string().as_bytes());
+                let spec = spec.map_err(|error| (kind.into(), body, error.into()))?;
+                self.deployment.files.push(DeployedFile { kind, spec });
+            }
+        }
+        for service in &request.services {
+            let added = self.add_service(service).await;
+            added.map_err(|error| (PlanKind::Service, &service.spec, error))?;
+        }
+        Ok(())
+    }
+
+    async fn add_network(&mut self, body: &Value) -> Result<(), ApiError> {
+        let mut request = NetworkCreate::from_json(body.to_string().as_bytes())?;
+        let has_global_driver = networks::follow_plugin(self.api, &mut request).await?;
+        if request.is_local() {
+            return Err(HttpError::invalid("a plan covers only networks of the swarm").into());
+        }
+        let network = NewNetwork {
+            id: random_hex()?[..ID_LEN].parse().unwrap_or_default(),
+            spec: networks::swarm_spec(self.api, request, has_global_driver).await?,
+        };
+        let name = network.spec.annotations.name.clone();
+        self.networks.insert(name, network.id.clone());
+        self.deployment.networks.push(network);
+        Ok(())
+    }
+
+    async fn add_service(&mut self, service: &PlanService) -> Result<(), ApiError> {
+        let (api, caller, rollback) = (self.api, self.caller, service.rollback);
+        let current = self.services.get(name(&service.spec));
+        let body = json::parse_request::<ServiceSpec>(service.spec.to_string().as_bytes())?.value;
+        self.networks = lookup::further_networks(api, &body, self.networks.clone()).await?;
+        let mut spec = body.into_core(&self.networks)?;
+        if let Some(current) = current {
+            release::check_service(caller, current, current.meta.version)?;
+            let auth = &current.spec.task.container.registry_auth;
+            spec.task.container.registry_auth.clone_from(auth);
+            if rollback {
+                spec = current.rollback_spec().unwrap_or(&current.spec).clone();
+            }
+            spec = release::permitted(caller, &current.spec, spec)?;
+        } else if caller.role != Role::Admin {
+            return Err(HttpError::new(403, "the role release may not create a service").into());
+        } else if rollback {
+            return Err(HttpError::invalid("a service that does not exist has no rollback").into());
+        }
+        if !rollback && !self.deployment.checks_only {
+            local_images::pin(api, &mut spec.task, current).await?;
+        }
+        (self.deployment.services).push(DeployedService { spec, rollback });
+        Ok(())
+    }
+
+    async fn plan(&self) -> Result<Plan, ApiError> {
+        let mut plan = self.api.control.plan_deployment(&self.deployment).await?;
+        let is_deployed = |action| !matches!(action, PlanAction::Keep | PlanAction::Remove);
+        let steps = plan.steps.iter_mut();
+        for step in steps.filter(|it| it.kind == PlanKind::Service && is_deployed(it.action)) {
+            let mut specs = self.deployment.services.iter().map(|it| &it.spec);
+            let Some(spec) = specs.find(|it| it.annotations.name == step.name) else {
+                continue;
+            };
+            if let Some(current) = self.services.get(&step.name) {
+                let [old, new] = [&current.spec, spec].map(|it| it.clone().normalized());
+                (step.details).extend(other_changes(release::changed(&old, &new)));
+            }
+            let warnings = services::warnings(self.api, spec, Vec::new()).await?;
+            step.warnings.splice(0..0, warnings.unwrap_or_default());
+        }
+        Ok(Plan {
+            changed: plan.steps.iter().any(|it| it.action != PlanAction::Keep),
+            steps: plan.steps,
+            notes: Vec::from_iter(plan.omits_placement.then(|| WITHOUT_PLACEMENT.to_owned())),
+            refusal: plan.refusal,
+        })
+    }
+}
