@@ -8,7 +8,17 @@ use crate::values::input::MIB;
 
 /// A text with its variables replaced.
 pub(crate) fn substitute(text: &str, variables: &Variables) -> Result<String, String> {
+    replace(text, variables, false)
+}
+
+/// In an upload, a variable that has neither a value nor a default is an error, and not empty.
+pub(super) fn replace(
+    text: &str,
+    variables: &Variables,
+    is_upload: bool,
+) -> Result<String, String> {
     let mut reader = Reader {
+        is_upload,
         whole: text,
         rest: text,
         variables,
@@ -22,6 +32,7 @@ struct Reader<'a> {
     whole: &'a str,
     rest: &'a str,
     variables: &'a Variables,
+    is_upload: bool,
     out: String,
 }
 
@@ -96,11 +107,17 @@ impl<'a> Reader<'a> {
             return self.expression(depth + 1, is_used);
         }
         let name = if self.skip('$') { "" } else { self.name() };
-        let value = match name {
-            "" => "$",
-            name => self.variables.get(name).map_or("", String::as_str),
-        };
-        self.write(value, is_used)
+        match name {
+            "" => self.write("$", is_used),
+            name => self.write_variable(name, is_used),
+        }
+    }
+
+    fn write_variable(&mut self, name: &str, is_used: bool) -> Result<(), String> {
+        match self.variables.get(name) {
+            None if self.is_upload && is_used => Err(super::upload::not_given(name)),
+            value => self.write(value.map_or("", String::as_str), is_used),
+        }
     }
 
     /// Reads what follows `${`.
@@ -114,7 +131,7 @@ impl<'a> Reader<'a> {
         }
         let value = self.variables.get(name).map(String::as_str);
         if self.skip('}') {
-            return self.write(value.unwrap_or_default(), is_used);
+            return self.write_variable(name, is_used);
         }
         let needs_text = self.skip(':');
         let value = value.filter(|value| !(needs_text && value.is_empty()));

@@ -6,6 +6,7 @@ pub(crate) mod interpolate;
 mod merge;
 mod paths;
 mod shape;
+mod upload;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -40,6 +41,8 @@ struct File {
 pub(crate) struct Loader {
     variables: Rc<Variables>,
     read: ReadFile,
+    /// The name of an uploaded file, which takes the place of standard input.
+    upload: Option<String>,
     /// Messages name files relative to this directory.
     current: PathBuf,
     files: BTreeMap<PathBuf, File>,
@@ -60,6 +63,7 @@ impl Loader {
         Self {
             variables: Rc::new(variables),
             read,
+            upload: None,
             current: absolute(".").unwrap_or_default(),
             files: BTreeMap::new(),
             open: Vec::new(),
@@ -71,6 +75,15 @@ impl Loader {
             on_disk: Size::default(),
             parsed: Size::default(),
             expanded: Size::default(),
+        }
+    }
+
+    /// The loader of a file that reads nothing of this host. `variables` are all that it can use.
+    pub(crate) fn of_upload(name: &str, variables: Variables) -> Self {
+        let read: ReadFile = |path, _| Err(format!("cannot open {}", path.display()));
+        Self {
+            upload: Some(if name.is_empty() { "stack.yml" } else { name }.to_owned()),
+            ..Self::new(variables, true, read)
         }
     }
 
@@ -90,15 +103,16 @@ impl Loader {
         let mut layers = Vec::new();
         for name in names {
             let file = if name == "-" {
-                let text =
-                    input::decode("stdin", &input::limited("stdin", &mut *input, MAX_TEXT)?)?;
-                self.parse("stdin", PathBuf::new(), &text)?
+                let name = &self.upload.clone().unwrap_or_else(|| "stdin".to_owned());
+                let text = input::decode(name, &input::limited(name, &mut *input, MAX_TEXT)?)?;
+                self.parse(name, PathBuf::new(), &text)?
             } else {
                 self.file(Path::new(name))?
             };
             self.add_layers(&file, &scope, &mut layers)?;
         }
-        let mut root = merged(layers).ok_or_else(|| format!("{} is empty", names.join(", ")))?;
+        let names = self.upload.unwrap_or_else(|| names.join(", "));
+        let mut root = merged(layers).ok_or_else(|| format!("{names} is empty"))?;
         merge::remove_resets(&mut root);
         root.members_mut("services").for_each(|(_, it)| finish(it));
         ports::settle(&mut root)?;
@@ -172,6 +186,9 @@ impl Loader {
         }
         let document = self.interpolated(written, scope)?;
         let mut document = self.shaper.read(&document, &schema::FILE)?;
+        if self.upload.is_some() {
+            upload::check(&document, &scope.variables)?;
+        }
         let mut layers = Vec::new();
         for (index, entry) in document.items("include").iter().enumerate() {
             let included = self.include(entry, scope, &mut layers);
@@ -200,7 +217,9 @@ impl Loader {
             && !self.shaper.has_variables
         {
             let counted = self.expanded.add(0, text.len());
-            let text = counted.and_then(|()| interpolate::substitute(text, &scope.variables));
+            let is_upload = self.upload.is_some();
+            let text =
+                counted.and_then(|()| interpolate::replace(text, &scope.variables, is_upload));
             let text = text.map_err(|text| node.problem(text))?;
             node = node.with(Data::Scalar(text.into()));
         }

@@ -5,6 +5,7 @@ mod limits;
 mod merging;
 mod refused;
 mod translated;
+mod uploaded;
 
 use std::fs;
 use std::path::Path;
