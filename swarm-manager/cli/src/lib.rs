@@ -129,6 +129,10 @@ async fn dispatch(app: &mut App, args: &[String], environment: Environment) -> O
             app.client = app.engines.client()?;
             commands::completion::print(app, rest).await
         }
+        Some((first, rest)) if first == swarm_api::swarm::extensions::stack::COMMAND => {
+            app.client = app.engines.client()?;
+            Box::pin(commands::stack::upload::run(app, rest)).await
+        }
         Some((first, rest)) if commands::plugins::NAMES.contains(&first.as_str()) => {
             choose_engine(app)?;
             Err(commands::plugins::run(&app.engines, first, rest))

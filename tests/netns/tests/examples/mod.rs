@@ -180,6 +180,15 @@ fn deploy(swarm: &Swarm, file: &str, name: &str, variables: &[(&str, &str)]) {
     let mut client = swarm.manager().swarm_command();
     client.current_dir(EXAMPLES).envs(variables.iter().copied());
     run(client.args(["stack", "deploy", "--compose-file", file, name])).unwrap();
+    // The rollout of a changed config has only begun.
+    wait::until("a plan without changes", CONVERGE_TIMEOUT, || {
+        let mut client = swarm.manager().swarm_command();
+        client.current_dir(EXAMPLES).envs(variables.iter().copied());
+        let plan = run(client.args(["stack", "deploy", "--dry-run", "-c", file, name]))?;
+        ensure!(plan.ends_with("No changes.\n"), "{plan}");
+        Ok(())
+    })
+    .unwrap();
 }
 
 fn create_secret(swarm: &Swarm, name: &str) {

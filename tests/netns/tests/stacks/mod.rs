@@ -3,6 +3,7 @@
 //! labels, and Prometheus, which finds what to scrape.
 
 mod dockerd_parity;
+mod dry_run;
 mod etcd;
 mod https;
 mod lost_host;

@@ -51,17 +51,21 @@ pub(crate) fn warn_of_lost(
     new: &ServiceSpec,
     why: &str,
 ) -> Outcome {
-    for (label, value) in &old.labels {
-        let protects = policy::is_label(label)
-            || ["swarm.traffic.allow", "swarm.volume."]
-                .iter()
-                .any(|it| label.starts_with(it));
-        if protects && !new.labels.contains_key(label) {
-            let name = &old.name;
-            app.warn(format_args!(
-                "WARNING: {name} loses the label {label}={value}, which {why}"
-            ))?;
-        }
-    }
-    Ok(())
+    let name = &old.name;
+    lost(old, new).try_for_each(|label| {
+        app.warn(format_args!(
+            "WARNING: {name} loses the label {label}, which {why}"
+        ))
+    })
+}
+
+/// `LABEL=VALUE` of the labels that protect traffic or data, and that `new` lacks.
+pub(crate) fn lost(old: &ServiceSpec, new: &ServiceSpec) -> impl Iterator<Item = String> {
+    let protects = |label: &str| {
+        let prefixes = ["swarm.traffic.allow", "swarm.volume."];
+        policy::is_label(label) || prefixes.iter().any(|it| label.starts_with(it))
+    };
+    let lost =
+        (old.labels.iter()).filter(move |it| protects(it.0) && !new.labels.contains_key(it.0));
+    lost.map(|(label, value)| format!("{label}={value}"))
 }

@@ -2,19 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
+use swarm_api::network::NetworkResource;
+use swarm_api::swarm::extensions::plan::{PlanRequest, PlanService};
 use swarm_api::swarm::service::Service;
 
 use super::flags::row::Given;
 use super::flags::spec_fields::container;
 use super::{DETACH, Extras, QUIET, fetch, flags::table, network_id, registry, send, wait};
 use crate::app::App;
-use crate::commands::{labels, secret_config};
+use crate::commands::{labels, plan, secret_config};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Matches};
 use crate::values::attachment;
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let name = &matches.args[0];
+    let format = plan::format(matches)?;
     let mut service = fetch(app, name).await?;
     check_rollback(matches)?;
     let given = Given {
@@ -31,6 +35,16 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         .transpose()?;
     let pin = matches.changed("image") && !matches.on("no-resolve-image");
     let warning = registry::resolve(app, &mut service.spec, pin, auth.as_deref()).await;
+    if let Some(format) = format {
+        return dry_run(
+            app,
+            &service,
+            matches.on("rollback"),
+            warning.is_some(),
+            format,
+        )
+        .await;
+    }
     let mut extras = Extras {
         auth,
         ..Extras::default()
@@ -51,10 +65,44 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     finish(app, matches, &service, matches.on("rollback")).await
 }
 
+/// `changed` is the service with its new specification.
+async fn dry_run(
+    app: &mut App,
+    changed: &Service,
+    rollback: bool,
+    is_unresolved: bool,
+    format: plan::Format,
+) -> Outcome {
+    let spec = json!(changed.spec);
+    let request = PlanRequest {
+        services: vec![PlanService { spec, rollback }],
+        ..PlanRequest::default()
+    };
+    let found = plan::request(app, &request).await?;
+    if let Some(refusal) = found.refusal {
+        return Err(CliError::refused(refusal.message));
+    }
+    let services: Vec<Service> = app.client.get("/services", &[]).await?;
+    let networks: Vec<NetworkResource> = app.client.get("/networks", &[]).await?;
+    let previous = changed.previous_spec.as_ref().filter(|_| rollback);
+    let objects = plan::Objects {
+        services: services.iter().collect(),
+        networks: &networks,
+        new_specs: vec![previous.unwrap_or(&changed.spec)],
+        new_networks: Vec::new(),
+        unresolved: Vec::from_iter(is_unresolved.then(|| changed.spec.name.clone())),
+    };
+    plan::print(app, found, &objects, format).await
+}
+
 /// A rollback restores the whole previous specification, so it takes no other changes.
 fn check_rollback(matches: &Matches) -> Result<(), CliError> {
-    let alone =
-        |given: &str| matches!(given, "rollback" | "detach" | "progress-deadline" | "quiet");
+    let alone = |given: &str| {
+        matches!(
+            given,
+            "rollback" | "detach" | "dry-run" | "format" | "progress-deadline" | "quiet"
+        )
+    };
     if matches.on("rollback") && !matches.given().all(alone) {
         return Err(CliError::refused(
             "other flags may not be combined with --rollback",

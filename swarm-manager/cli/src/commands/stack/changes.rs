@@ -18,9 +18,20 @@ pub(super) fn between(old: &Value, new: &Value) -> Vec<String> {
     paths
 }
 
+/// The warning about a network that differs from the one that exists.
+pub(super) fn ignored(known: &NetworkResource, wanted: &NetworkCreate) -> Option<String> {
+    let (name, changed) = (&wanted.name, of_network(known, wanted).join(", "));
+    (!changed.is_empty()).then(|| {
+        format!(
+            "Ignoring changed options of network {name}: {changed}. A network cannot be changed: \
+             give it another name, or remove the stack first"
+        )
+    })
+}
+
 /// The fields of a Compose file in which a network differs from the one that exists. Addresses that
 /// the file leaves out are the swarm's choice.
-pub(super) fn of_network(known: &NetworkResource, wanted: &NetworkCreate) -> Vec<&'static str> {
+fn of_network(known: &NetworkResource, wanted: &NetworkCreate) -> Vec<&'static str> {
     let mut options = known.options.clone().unwrap_or_default();
     // A plugin adds options of its own, and the swarm's default may add encryption.
     let is_plugin = NetworkDriver::from(known.driver.as_str())

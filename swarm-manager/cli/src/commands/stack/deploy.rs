@@ -12,6 +12,7 @@ use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_model::labels::start;
 use swarm_model::types::FileKind;
 
+use super::dry_run::DryRun;
 use super::ports::{self, Holders};
 use super::preflight::{self, Existing};
 use super::remove::{POLL, remove_object};
@@ -19,9 +20,10 @@ use super::{COMPOSE_FILE, TRANSLATE, changes, checked, files, load, stack};
 use crate::app::App;
 use crate::client::filters;
 use crate::commands::labels::{self, annotations};
+use crate::commands::plan;
 use crate::commands::service::{Extras, registry, send};
 use crate::commands::wait;
-use crate::compose::{IMAGE, Plan, Planned, file_references};
+use crate::compose::{IMAGE, Plan, Planned, Stack, file_references};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 
@@ -55,6 +57,8 @@ pub(super) fn flags() -> Vec<Flag> {
         .default("true"),
         flag("quiet", Kind::Bool, "Suppress progress output").short('q'),
         wait::PROGRESS_DEADLINE,
+        plan::DRY_RUN,
+        plan::FORMAT,
         TRANSLATE,
     ]
 }
@@ -68,27 +72,79 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         let text = format!("Invalid option {resolve} for flag --resolve-image");
         return Err(CliError::refused(text));
     }
-    if !matches.changed("detach") {
+    let options = Options {
+        prune: matches.on("prune"),
+        resolve,
+        sends_credentials: matches.on("with-registry-auth"),
+        dry_run: plan::format(matches)?,
+    };
+    if !matches.changed("detach") && options.dry_run.is_none() {
         app.warn(DETACHED)?;
     }
-    let swarm = Existing::read(app).await?;
+    match deploy(app, &stack, &options).await? {
+        Some(it) if !matches.on("detach") => {
+            wait::for_stack(app, &it.services, it.has_order, matches).await
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+pub(super) struct Options<'a> {
+    pub(super) prune: bool,
+    /// The value of `--resolve-image`.
+    pub(super) resolve: &'a str,
+    pub(super) sends_credentials: bool,
+    pub(super) dry_run: Option<plan::Format>,
+}
+
+pub(super) struct Deployed {
+    /// Identifiers and names.
+    services: Vec<(String, String)>,
+    has_order: bool,
+}
+
+/// Returns `None` after a dry run.
+pub(super) async fn deploy(
+    app: &mut App,
+    stack: &Stack,
+    options: &Options<'_>,
+) -> Result<Option<Deployed>, CliError> {
+    let swarm = &Existing::read(app).await?;
     let mut plan = stack.plan(&swarm.networks).map_err(CliError::refused)?;
-    let mut pruned = swarm.obsolete(&stack, &plan);
-    pruned.retain(|_| matches.on("prune"));
-    preflight::check(app, &stack, &mut plan, &swarm, &pruned).await?;
-    let changed = files::changed(app, &stack, &plan, &swarm).await?;
-    warn_of_rules(app, &plan, &swarm, &pruned)?;
-    warn_of_lost_rules(app, &plan, &swarm)?;
+    let mut pruned = swarm.obsolete(stack, &plan);
+    pruned.retain(|_| options.prune);
+    let pruned = &pruned;
+    preflight::check(app, stack, &mut plan, swarm, pruned).await?;
+    let dry_run = DryRun {
+        stack,
+        swarm,
+        pruned,
+    };
+    if let Some(format) = options.dry_run {
+        warn_of_rules(app, &plan, swarm, pruned)?;
+        return dry_run
+            .print(app, plan, options, format)
+            .await
+            .map(|()| None);
+    }
+    // The role `release` has asked about each of its updates, and changes nothing else.
+    let changed = if swarm.is_release {
+        Vec::new()
+    } else {
+        dry_run.check(app, &plan).await?
+    };
+    warn_of_rules(app, &plan, swarm, pruned)?;
+    warn_of_lost_rules(app, &plan, swarm)?;
     let names: Vec<String> = (plan.services.iter())
         .map(|it| it.spec.name.clone())
         .collect();
     let has_order = (plan.services.iter()).any(|it| it.spec.labels.contains_key(start::AFTER));
-    let ids = apply(app, matches, plan, &swarm, &pruned, &changed).await?;
-    if matches.on("detach") {
-        return Ok(());
-    }
-    let services: Vec<_> = ids.into_iter().zip(names).collect();
-    wait::for_stack(app, &services, has_order, matches).await
+    let ids = apply(app, options, plan, swarm, pruned, &changed).await?;
+    let services = ids.into_iter().zip(names).collect();
+    Ok(Some(Deployed {
+        services,
+        has_order,
+    }))
 }
 
 /// Warns of labels that protect traffic or data, and that the files lack.
@@ -118,7 +174,7 @@ fn warn_of_rules(app: &mut App, plan: &Plan, swarm: &Existing, pruned: &[&Servic
 /// Makes the changes, and returns the identifiers of the services.
 async fn apply(
     app: &mut App,
-    matches: &Matches,
+    options: &Options<'_>,
     mut plan: Plan,
     swarm: &Existing,
     pruned: &[&Service],
@@ -128,7 +184,7 @@ async fn apply(
     let auths = plan
         .services
         .iter()
-        .map(|it| credentials(matches, &it.spec));
+        .map(|it| credentials(options, &it.spec));
     let auths = auths.collect::<Result<Vec<_>, _>>()?;
     files::replace(app, changed).await?;
     for service in pruned {
@@ -147,8 +203,8 @@ async fn apply(
         wait_for_ports(app, &spec, &holders).await?;
         let after = spec.labels.get(start::AFTER).cloned();
         ids.push(match swarm.services.get(&spec.name) {
-            Some(known) => update_service(app, matches, spec, auth, known).await?,
-            None => create_service(app, matches, spec, auth.as_deref()).await?,
+            Some(known) => update_service(app, options, spec, auth, known).await?,
+            None => create_service(app, options, spec, auth.as_deref()).await?,
         });
         if let Some(after) = after {
             app.say(format_args!("  starts after: {after}"))?;
@@ -189,14 +245,7 @@ async fn create_network(app: &mut App, network: &NetworkCreate, swarm: &Existing
         let created: NetworkCreated = created.map_err(failed("create network", name))?;
         return (created.warning.lines()).try_for_each(|text| app.warn(text));
     };
-    let changed = changes::of_network(known, network).join(", ");
-    if changed.is_empty() {
-        return Ok(());
-    }
-    app.warn(format_args!(
-        "Ignoring changed options of network {name}: {changed}. A network cannot be changed: \
-         give it another name, or remove the stack first"
-    ))
+    changes::ignored(known, network).map_or(Ok(()), |text| app.warn(text))
 }
 
 /// Looks up the identifiers of the secrets and configs that the services use.
@@ -221,14 +270,13 @@ async fn identify(app: &App, services: &mut [Planned<ServiceSpec>]) -> Outcome {
 
 async fn create_service(
     app: &mut App,
-    matches: &Matches,
+    options: &Options<'_>,
     mut spec: ServiceSpec,
     auth: Option<&str>,
 ) -> Result<String, CliError> {
     let name = spec.name.clone();
-    let resolve = matches.text("resolve-image") != "never";
     app.say(format_args!("Creating service {name}"))?;
-    let warning = registry::resolve(app, &mut spec, resolve, auth).await;
+    let warning = complete(app, options, &mut spec, auth, None).await;
     let headers = registry::headers(auth);
     let created = app
         .client
@@ -241,29 +289,25 @@ async fn create_service(
 }
 
 /// The credentials for the registry of the service's image, if the nodes are to get them.
-fn credentials(matches: &Matches, spec: &ServiceSpec) -> Result<Option<String>, CliError> {
+pub(super) fn credentials(
+    options: &Options<'_>,
+    spec: &ServiceSpec,
+) -> Result<Option<String>, CliError> {
     let image = spec.labels.get(IMAGE).map_or("", String::as_str);
-    let wanted = matches.on("with-registry-auth");
+    let wanted = options.sends_credentials;
     wanted.then(|| registry::credentials(image)).transpose()
 }
 
 async fn update_service(
     app: &mut App,
-    matches: &Matches,
+    options: &Options<'_>,
     mut spec: ServiceSpec,
     auth: Option<String>,
     known: &Service,
 ) -> Result<String, CliError> {
     let (name, id) = (spec.name.clone(), &known.id);
-    let resolve = matches.text("resolve-image");
     app.say(format_args!("Updating service {name} (id: {id})"))?;
-    let same_image = known.spec.labels.get(IMAGE) == spec.labels.get(IMAGE);
-    let warning = if resolve != "always" && same_image {
-        keep_image(&mut spec, &known.spec);
-        None
-    } else {
-        registry::resolve(app, &mut spec, resolve != "never", auth.as_deref()).await
-    };
+    let warning = complete(app, options, &mut spec, auth.as_deref(), Some(known)).await;
     spec.task_template.force_update = known.spec.task_template.force_update;
     let changed = Service {
         spec,
@@ -285,6 +329,23 @@ async fn update_service(
         app.say(format_args!("  changed: {}", changes.join(", ")))?;
     }
     Ok(now.id)
+}
+
+/// Gives a service the image that it is deployed with. Returns the warning of a registry that has no
+/// digest.
+pub(super) async fn complete(
+    app: &App,
+    options: &Options<'_>,
+    spec: &mut ServiceSpec,
+    auth: Option<&str>,
+    known: Option<&Service>,
+) -> Option<String> {
+    let same = known.filter(|it| it.spec.labels.get(IMAGE) == spec.labels.get(IMAGE));
+    if let Some(known) = same.filter(|_| options.resolve != "always") {
+        keep_image(spec, &known.spec);
+        return None;
+    }
+    registry::resolve(app, spec, options.resolve != "never", auth).await
 }
 
 /// Takes over what the registry said when the service was deployed before.

@@ -11,9 +11,10 @@ use crate::compose::{Plan, Planned, Stack};
 use crate::error::{CliError, Outcome};
 
 /// A secret or config of the stack's files that the swarm has with other content.
-pub(super) struct Changed(FileKind, FileSpec);
+pub(super) struct Changed(pub(super) FileKind, pub(super) FileSpec);
 
-/// Finds what has other content, and refuses it unless it is the stack's own.
+/// Finds what has other content, and refuses it unless it is the stack's own. This raises the version
+/// of each secret, so it is only for servers that compute no plan.
 pub(super) async fn changed(
     app: &App,
     stack: &Stack,

@@ -3,12 +3,14 @@
 
 mod changes;
 mod deploy;
+mod dry_run;
 mod files;
 mod ports;
 mod preflight;
 mod release;
 mod remove;
 mod shared_volumes;
+pub(crate) mod upload;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -117,10 +119,18 @@ fn load(app: &mut App, matches: &Matches, interpolates: bool) -> Result<Document
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
     let loader = Loader::new(variables.collect(), interpolates, input::bytes);
     let document = loader.load(&names, &mut app.terminal.input);
-    let mut document = document.map_err(CliError::refused)?;
+    prepared(app, document, &matches.strings("translate"))
+}
+
+/// Selects the profiles of files that were loaded, and translates `fields`.
+fn prepared(
+    app: &mut App,
+    loaded: Result<Document, String>,
+    fields: &[&str],
+) -> Result<Document, CliError> {
+    let mut document = loaded.map_err(CliError::refused)?;
     document.select().iter().try_for_each(|it| app.warn(it))?;
-    let fields = matches.strings("translate");
-    document.translate(&fields).map_err(CliError::refused)?;
+    document.translate(fields).map_err(CliError::refused)?;
     Ok(document)
 }
 

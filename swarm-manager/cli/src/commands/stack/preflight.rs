@@ -1,5 +1,5 @@
-//! The checks of `stack deploy` that depend on what the swarm has. They run before the first
-//! change.
+//! The client's checks of `stack deploy` that depend on what the swarm has: the rules of stacks, which
+//! the managers do not know, and those that an older server could not check before the first change.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use serde_json::Value;
 use swarm_api::network::NetworkResource;
 use swarm_api::swarm::extensions::user::INFO_ROLE;
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
-use swarm_api::swarm::service::{PREVIEW_PATH, Service};
-use swarm_api::swarm::service_spec::{Replicated, ReplicatedJob, ServiceMode, ServiceSpec};
-use swarm_model::labels::{cron, start};
+use swarm_api::swarm::service::Service;
+use swarm_api::swarm::service_spec::{ServiceMode, ServiceSpec};
+use swarm_model::labels::start;
 use swarm_model::types::{FileKind, Labels, UserRole};
 
 use super::ports::{self, Holders};
@@ -17,7 +17,7 @@ use super::release;
 use crate::BINARY;
 use crate::app::App;
 use crate::commands::labels::annotations;
-use crate::compose::{NAMESPACE, Plan, Planned, Stack, is_predefined, reworded};
+use crate::compose::{NAMESPACE, Plan, Planned, Stack, file_references, is_predefined};
 use crate::error::{CliError, Outcome};
 
 /// What the swarm has before the stack is deployed.
@@ -28,7 +28,7 @@ pub(super) struct Existing {
     secrets: Vec<File>,
     configs: Vec<File>,
     /// Whether the client has the role `release`, which sees only a part of all this.
-    is_release: bool,
+    pub(super) is_release: bool,
 }
 
 impl Existing {
@@ -66,6 +66,21 @@ impl Existing {
         files.iter().find(|file| file.spec.name == name)
     }
 
+    /// A service as it is sent while its secrets and configs stay as they are.
+    pub(super) fn identified(&self, mut spec: ServiceSpec) -> ServiceSpec {
+        for kind in [FileKind::Secret, FileKind::Config] {
+            for (name, id) in file_references(&mut spec, kind) {
+                if let Some(file) = self.file(kind, name) {
+                    id.clone_from(&file.id);
+                }
+            }
+        }
+        if let Some(known) = self.services.get(&spec.name) {
+            spec.task_template.force_update = known.spec.task_template.force_update;
+        }
+        spec
+    }
+
     /// The services of a stack that its files do not have.
     pub(super) fn obsolete(&self, stack: &Stack, plan: &Plan) -> Vec<&Service> {
         let is_wanted = |name: &str| plan.services.iter().any(|it| it.spec.name == name);
@@ -101,7 +116,7 @@ pub(super) async fn check(
     if swarm.is_release {
         return release::narrow(app, stack, plan, swarm, pruned).await;
     }
-    previews(app, stack, plan, swarm, &holders).await
+    Ok(())
 }
 
 fn networks(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
@@ -180,109 +195,4 @@ fn pruned_dependencies(stack: &Stack, plan: &Plan, pruned: &[&Service]) -> Resul
         }
     }
     Ok(())
-}
-
-/// Asks the managers about what only they know: the ports of the swarm itself, its feature level
-/// and its limits.
-async fn previews(
-    app: &App,
-    stack: &Stack,
-    plan: &Plan,
-    swarm: &Existing,
-    holders: &Holders<'_>,
-) -> Outcome {
-    let mut all_ports = BTreeMap::new();
-    let mut last = None;
-    for Planned { key, spec } in &plan.services {
-        let mut probe = probe(spec, swarm, holders);
-        forget_own_dependencies(stack, &mut probe.labels);
-        if let Some(text) = refusal(app, &probe).await? {
-            let field = if text.starts_with("port ") {
-                "ports"
-            } else {
-                ""
-            };
-            return Err(CliError::refused(
-                stack.refusal(&["services", key, field], &text),
-            ));
-        }
-        let meshed = ports::wanted(&probe)
-            .iter()
-            .filter(|it| it.publish_mode != "host");
-        let before = all_ports.len();
-        all_ports.extend(meshed.map(|port| (ports::number(port), port.clone())));
-        if before > 0 && all_ports.len() > before {
-            last = Some((key, probe));
-        }
-    }
-    // The swarm limits the sum of all published ports.
-    let Some((key, mut probe)) = last else {
-        return Ok(());
-    };
-    probe.endpoint_spec.get_or_insert_default().ports = all_ports.into_values().collect();
-    let refused = refusal(app, &probe).await?;
-    let refused = refused.map(|text| stack.refusal(&["services", key, "ports"], &text));
-    refused.map_or(Ok(()), |text| Err(CliError::refused(text)))
-}
-
-/// A service without tasks that could be created now: what does not exist yet, or has been checked
-/// already, is left out.
-fn probe(spec: &ServiceSpec, swarm: &Existing, holders: &Holders<'_>) -> ServiceSpec {
-    let mut probe = spec.clone();
-    "stack-deploy-dry-run".clone_into(&mut probe.name);
-    let is_job = spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some();
-    probe.mode = ServiceMode::default();
-    // Only a job with replicas may have a schedule.
-    if is_job && spec.labels.contains_key(cron::SCHEDULE) {
-        let completions = (spec.mode.replicated_job.as_ref()).and_then(|job| job.total_completions);
-        probe.mode.replicated_job = Some(ReplicatedJob {
-            max_concurrent: Some(1),
-            total_completions: Some(completions.map_or(1, |count| count.min(1))),
-        });
-    } else {
-        probe.mode.replicated = Some(Replicated { replicas: Some(0) });
-    }
-    let task = &mut probe.task_template;
-    task.networks
-        .retain(|it| swarm.network(&it.target).is_some());
-    if let Some(container) = &mut task.container_spec {
-        (container.secrets, container.configs) = (Vec::new(), Vec::new());
-    }
-    if let Some(endpoint) = &mut probe.endpoint_spec {
-        endpoint
-            .ports
-            .retain(|port| holders.clashing(port).next().is_none());
-    }
-    probe
-}
-
-/// The stack's own services are not yet what they will be, and the client has checked them. The label
-/// stays, because it needs a feature level.
-fn forget_own_dependencies(stack: &Stack, labels: &mut Labels) {
-    let entries = start::dependencies(labels).unwrap_or_default();
-    let entries = entries.iter().map(|entry| match stack.key_of(entry.name) {
-        Some(_) => "stack-deploy-dependency:healthy".to_owned(),
-        None => entry.to_string(),
-    });
-    let entries: Vec<String> = entries.collect();
-    if let Some(label) = labels.get_mut(start::AFTER) {
-        *label = entries.join(",");
-    }
-}
-
-/// Why the managers would refuse a service. An engine without dry runs, such as Docker, refuses
-/// nothing.
-async fn refusal(app: &App, probe: &ServiceSpec) -> Result<Option<String>, CliError> {
-    match app.client.send(PREVIEW_PATH, &[], probe).await {
-        Ok(())
-        | Err(CliError::Daemon {
-            status: 404 | 405 | 409,
-            ..
-        }) => Ok(None),
-        Err(CliError::Daemon {
-            status: 400..=499 | 501,
-            message,
-        }) => Ok(Some(reworded(&message))),
-        Err(error) => Err(error),
-    }
 }

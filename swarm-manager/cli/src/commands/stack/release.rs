@@ -9,7 +9,7 @@ use swarm_model::types::FileKind;
 use super::preflight::Existing;
 use crate::app::App;
 use crate::commands::secret_config::relabel;
-use crate::compose::{Plan, Planned, Stack, file_references};
+use crate::compose::{Plan, Planned, Stack};
 use crate::error::{CliError, Outcome};
 
 /// Refuses a plan that needs more than the role may do. Otherwise it leaves only the user's own
@@ -85,18 +85,11 @@ pub(super) async fn narrow(
 /// Asks whether an update is permitted. Returns warnings if it would leave the service as it is.
 async fn check(
     app: &App,
-    mut spec: ServiceSpec,
+    spec: ServiceSpec,
     known: &Service,
     swarm: &Existing,
 ) -> Result<Option<Vec<String>>, CliError> {
-    for kind in [FileKind::Secret, FileKind::Config] {
-        for (name, id) in file_references(&mut spec, kind) {
-            if let Some(file) = swarm.file(kind, name) {
-                id.clone_from(&file.id);
-            }
-        }
-    }
-    spec.task_template.force_update = known.spec.task_template.force_update;
+    let spec = swarm.identified(spec);
     let reply: ServiceUpdated = app.client.post(&check_path(&known.id), &[], &spec).await?;
     Ok(reply.warnings)
 }

@@ -171,7 +171,7 @@ fn segment(network: &NetworkResource) -> Segment {
     }
 }
 
-fn member(service: &Service, networks: &[NetworkResource]) -> Member {
+pub(in crate::commands) fn member(service: &Service, networks: &[NetworkResource]) -> Member {
     let spec = &service.spec;
     let targets = || spec.attachments().iter().map(|it| &it.target);
     let node_network = targets().find_map(|target| local::find(target));

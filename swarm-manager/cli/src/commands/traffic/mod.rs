@@ -2,7 +2,7 @@
 //! commands.
 
 pub(super) mod capture;
-mod check;
+pub(super) mod check;
 pub(super) mod map;
 pub(super) mod policy;
 mod suggest;

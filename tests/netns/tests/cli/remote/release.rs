@@ -100,6 +100,12 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
         assert_eq!((releases(), files()), (format!("{next}\n{next}\n"), before));
         if client == "swarm" {
             assert!(!printed.contains("Ignoring changed"), "{printed}");
+            let plan = laptop.ok(&format!("RELEASE=9 {deploy} --dry-run"));
+            let label = format!("label swarm.start.release: {next} -> 9");
+            assert!(
+                plan.contains(&label) && !plan.contains("shop_key"),
+                "{plan}"
+            );
             let printed = laptop.ok(&format!(
                 "INTERNAL=true RELEASE={next} {deploy} --detach=false 2>&1"
             ));

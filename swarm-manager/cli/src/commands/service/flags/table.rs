@@ -11,6 +11,7 @@ use super::spec_fields::{
     updates,
 };
 use super::{edits, health};
+use crate::commands::plan;
 use crate::commands::service::{DETACH, QUIET};
 use crate::commands::wait::PROGRESS_DEADLINE;
 use crate::error::Outcome;
@@ -68,6 +69,7 @@ fn rows() -> Vec<Row> {
             flag("dns-search-rm", ANY, "Remove a DNS search domain"),
         ], |s| &mut dns(s).search, edits::set),
         option(flag("dry-run", Kind::Bool, "Show task placement and scheduling errors without creating the service")).create_only(),
+        option(plan::DRY_RUN).update_only(),
         field(flag("endpoint-mode", Kind::Lower, "Endpoint mode (vip or dnsrr)").default("vip"), |s| &mut endpoint(s).mode),
         field(flag("entrypoint", Kind::Words, "Overwrite the default ENTRYPOINT of the image"), |s| &mut container(s).command),
         Row::new([
@@ -78,6 +80,7 @@ fn rows() -> Vec<Row> {
             flag("env-rm", ANY, "Remove an environment variable"),
         ], edits::environment),
         both([flag("force", Kind::Bool, "Force update even if no changes require it")], edits::force).update_only(),
+        option(plan::FORMAT).update_only(),
         Row::new([
             flag("generic-resource", Kind::Resource, "User defined resources"),
         ], [
