@@ -30,7 +30,10 @@ use crate::{
         objects::Object,
         overlay, probes, programs,
     },
-    services::{conntrack, convergence, import, lost_host, no_loss, plan, update_gap, volume_move},
+    services::{
+        conntrack, convergence, dry_run, import, lost_host, no_loss, plan, secret_env, update_gap,
+        volume_move,
+    },
 };
 
 #[derive(Debug, Parser)]
@@ -121,6 +124,10 @@ enum Name {
     LostHost,
     /// The gap of a stop-first update, with a slow pull and without
     UpdateGap,
+    /// The plan of a stack of 100 services, beside its deployment
+    DryRun,
+    /// A task's start with a secret in a variable, beside one without
+    SecretEnv,
     /// One endpoint's change on an agent with 10,000 services, beside one with 10
     Plan,
     /// The agents' CPU time for a change after a flood of flows, beside none
@@ -213,6 +220,8 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         ),
         Name::LostHost => report("lost-host", &lost_host::measure(agent, manager, rounds)?),
         Name::UpdateGap => report("update-gap", &update_gap::measure(agent, manager, rounds)?),
+        Name::DryRun => report("dry-run", &dry_run::measure(agent, manager, rounds)?),
+        Name::SecretEnv => report("secret-env", &secret_env::measure(agent, manager, rounds)?),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
         Name::Conntrack => report("conntrack", &conntrack::measure(agent, manager, rounds)?),
