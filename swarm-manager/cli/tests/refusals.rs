@@ -154,6 +154,9 @@ fn refusals_and_help_texts_are_the_stock_clients() {
             run if run.starts_with("run") => Vec::new(),
             // Docker has this one for `swarm init` alone.
             update if update.starts_with("swarm update") => [OURS, &["--data-path-port"]].concat(),
+            plan if plan.starts_with("service update") || plan.starts_with("stack deploy") => {
+                [OURS, &["--format"]].concat()
+            }
             _ => OURS.to_vec(),
         };
         let (ours_alone, dockers_alone) = (without(&printed, &added), without(&shown, &refused));

@@ -17,5 +17,5 @@ pub use uncovered::{image_volume, is_stateless, local_data};
 pub use user::{replaced_by, user_of};
 pub use warnings::{
     of_copies as copies_warning, of_node as node_warnings, of_task as task_warnings,
-    service_warnings,
+    service_warnings, spec_warnings,
 };

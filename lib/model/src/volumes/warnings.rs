@@ -172,6 +172,25 @@ pub fn service_warnings(
     volumes: &[Volume],
     nodes: &[Node],
 ) -> Vec<String> {
+    collect(spec, swarm, (volumes, nodes), true)
+}
+
+/// The same without those about homes that cannot take a task, of which a dry run knows more.
+pub fn spec_warnings(
+    spec: &ServiceSpec,
+    swarm: &Cluster,
+    volumes: &[Volume],
+    nodes: &[Node],
+) -> Vec<String> {
+    collect(spec, swarm, (volumes, nodes), false)
+}
+
+fn collect(
+    spec: &ServiceSpec,
+    swarm: &Cluster,
+    (volumes, nodes): (&[Volume], &[Node]),
+    checks_homes: bool,
+) -> Vec<String> {
     let own = labels::volume::policy(&spec.annotations.labels, Some(swarm));
     let mut warnings = not_covered(spec, own);
     warnings.extend(super::uncovered::by_standby(spec, nodes));
@@ -200,7 +219,9 @@ pub fn service_warnings(
                 let old = replaced_by(spec, (record, &user), volumes.iter());
                 warnings.extend(old.map(|old| of_replacement(&mount, old)));
             }
-            if tasks.is_some_and(|it| it == 1 || mount.is_per_slot || policy.is_strict()) {
+            if checks_homes
+                && tasks.is_some_and(|it| it == 1 || mount.is_per_slot || policy.is_strict())
+            {
                 warnings.extend(volume.and_then(|volume| away(spec, volume, policy, nodes)));
             }
         }

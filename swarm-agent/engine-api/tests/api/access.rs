@@ -58,7 +58,7 @@ const VIEW: [&str; 13] = [
     "GET /traffic/services",
     "GET /traffic/test",
 ];
-const RELEASE: [&str; 12] = [
+const RELEASE: [&str; 13] = [
     "GET /configs",
     "GET /configs/{id}",
     "GET /distribution/{*rest}",
@@ -70,6 +70,7 @@ const RELEASE: [&str; 12] = [
     "POST /configs/{id}/update",
     "POST /secrets/{id}/update",
     "POST /services/{id}/update",
+    "POST /swarm.v1/plan",
     "POST /swarm.v1/services/{id}/check",
 ];
 

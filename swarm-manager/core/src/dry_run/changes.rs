@@ -175,7 +175,8 @@ fn amounts(resources: &Resources) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-fn volumes(spec: &ServiceSpec) -> BTreeMap<&str, &str> {
+/// The names of the volumes by their targets.
+pub(super) fn volumes(spec: &ServiceSpec) -> BTreeMap<&str, &str> {
     let mounts = spec.task.container.mounts.iter();
     let named = mounts.filter_map(|mount| match &mount.kind {
         MountKind::Volume(volume) => Some((&*mount.target, &*volume.source)),

@@ -6,10 +6,12 @@
 //! | `preview` | `service create --dry-run`: where the tasks would run |
 //! | `plan` | the requests of a deployment |
 //! | `outcome` | what has become of a service's tasks |
+//! | `data` | the warnings about volumes that need no rollout |
 //! | `changes` | the differences of two specifications |
 //! | `world` | the copy, its leader and its agents |
 
 mod changes;
+mod data;
 mod outcome;
 mod plan;
 mod preview;

@@ -16,6 +16,7 @@ use swarm_model::{
     rollout::is_task_dirty,
     store::Store,
     types::{Service, ServiceMode, Task, TaskState, UpdateConfig, UpdateState},
+    volumes::task_warnings,
 };
 
 use super::{changes, preview::hostname, world::World};
@@ -98,8 +99,13 @@ pub(super) fn of_removal(before: &Store, id: &ServiceId, step: PlanStep) -> Plan
     }
 }
 
-/// `new` is the service as its request has left it.
-pub(super) fn of_service(before: &Store, new: &Service, world: &World<'_>) -> PlanStep {
+/// `new` is the service as its request has left it, and `warnings` are those of that request.
+pub(super) fn of_service(
+    before: &Store,
+    new: &Service,
+    warnings: Vec<String>,
+    world: &World<'_>,
+) -> PlanStep {
     let old = before.service(&new.id);
     let mut step = PlanStep {
         name: new.spec.annotations.name.clone(),
@@ -122,12 +128,13 @@ pub(super) fn of_service(before: &Store, new: &Service, world: &World<'_>) -> Pl
             .and_then(target)
             .is_some_and(|it| Some(it) != target(new))
         {
-            let text = "deploying it again replaces the version to which a rollback returns";
+            let text = "a rollback would no longer undo its last change";
             step.details.push(text.to_owned());
         }
         return step;
     }
-    let after = new.spec.annotations.labels.get(start::AFTER);
+    step.warnings = warnings;
+    let after = (new.start_hold).and_then(|_| new.spec.annotations.labels.get(start::AFTER));
     (step.details).extend(after.map(|it| format!("starts after: {it}")));
     // A dry run calls no plugin, so such tasks would wait for their addresses.
     let mut networks =
@@ -260,11 +267,19 @@ fn add_placement(before: &Store, new: &Service, after: &Store, step: &mut PlanSt
     if let Some(reason) =
         (service.filter(|it| it.start_hold.is_some())).and_then(start_order::reason)
     {
+        let is_earlier = (before.service(&new.id))
+            .is_some_and(|it| it.start_hold.is_some() && it.spec.task == new.spec.task);
+        let subject = if is_earlier {
+            "this change takes effect, but the replacements of an earlier one"
+        } else {
+            "its rollout"
+        };
         return step
             .warnings
-            .push(format!("its rollout would not begin: {reason}"));
+            .push(format!("{subject} would not begin: {reason}"));
     }
     let (mut waiting, mut outdated) = (BTreeMap::<&str, u64>::new(), 0);
+    let mut causes = BTreeSet::new();
     for task in after.tasks_of_service(&new.id).filter(|it| it.is_wanted()) {
         if task.status.state < TaskState::Assigned {
             *waiting.entry(&task.status.err).or_default() += 1;
@@ -276,6 +291,7 @@ fn add_placement(before: &Store, new: &Service, after: &Store, step: &mut PlanSt
             (step.warnings).extend(texts.map(|text| format!("{name} {text}")));
         } else if is_live(task) && is_task_dirty(new, task, after.node(&task.node)) {
             outdated += 1;
+            causes.extend(task_warnings(after, task).into_iter().map(|it| it.text));
         }
     }
     for (reason, count) in waiting {
@@ -286,5 +302,6 @@ fn add_placement(before: &Store, new: &Service, after: &Store, step: &mut PlanSt
             "the update would stall with {} not replaced",
             tasks(outdated)
         ));
+        step.warnings.extend(causes.into_iter().take(MAX_NAMED));
     }
 }

@@ -15,7 +15,7 @@ use swarm_model::{
     types::{FileKind, STACK_LABEL, ServiceSpec},
 };
 
-use super::{MAX_TASKS, outcome, world::World};
+use super::{MAX_TASKS, data, outcome, world::World};
 use crate::{
     allocator::{allocate_network, allocate_service},
     control,
@@ -96,6 +96,7 @@ impl Planner<'_> {
             let id = self
                 .remove(name)
                 .map_err(refused(PlanKind::Service, name))?;
+            self.allocate(|_| ());
             let removal = step(PlanKind::Service, name, PlanAction::Remove);
             steps.push(outcome::of_removal(before, &id, removal));
         }
@@ -109,6 +110,7 @@ impl Planner<'_> {
             steps.push(self.file(file).map_err(refused(file.kind.into(), name))?);
         }
         for service in &deployment.services {
+            let warnings = self.warnings(service);
             let requested = self.service(service).or_else(|_| {
                 // A client waits for a port that another service gives up once its rollout may begin.
                 self.world.run();
@@ -116,15 +118,33 @@ impl Planner<'_> {
             });
             let name = &service.spec.annotations.name;
             let id = requested.map_err(refused(PlanKind::Service, name))?;
-            services.extend(self.world.store.service(&id).cloned());
+            services.extend(
+                self.world
+                    .store
+                    .service(&id)
+                    .map(|it| (it.clone(), warnings)),
+            );
             self.allocate(|draft| drop(allocate_service(draft, &id)));
         }
         if !deployment.checks_only {
             self.world.run();
-            let outcomes = services.iter();
-            steps.extend(outcomes.map(|it| outcome::of_service(before, it, &self.world)));
+            for (service, warnings) in services {
+                steps.push(outcome::of_service(before, &service, warnings, &self.world));
+            }
         }
         Ok(steps)
+    }
+
+    fn warnings(&self, DeployedService { spec, rollback }: &DeployedService) -> Vec<String> {
+        if self.deployment.checks_only {
+            return Vec::new();
+        }
+        let store = &self.world.store;
+        let known = store
+            .service_by_name(&spec.annotations.name)
+            .filter(|_| *rollback);
+        let spec = known.and_then(|it| it.rollback_spec()).unwrap_or(spec);
+        data::warnings(store, spec, !self.world.is_cut_short)
     }
 
     fn write(&mut self, transaction: Transaction) -> Result<(), ControlError> {

@@ -58,8 +58,6 @@ fn start(swarm: &Swarm, variable: &str) -> anyhow::Result<f64> {
         .chain(["--env", variable, &image])
         .collect();
     swarm.manager().swarm(&words)?;
-    // Polling would take CPU time from the start.
-    std::thread::sleep(std::time::Duration::from_millis(500));
     let container = wait::until("the job to complete", CONVERGE_TIMEOUT, || {
         let container = swarm.run("ps --all --quiet --filter=status=exited")?;
         Some(container)

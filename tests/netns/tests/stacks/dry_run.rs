@@ -143,6 +143,18 @@ fn a_plan_names_changes_and_their_consequences_and_changes_nothing() {
 }
 
 fn a_refusal_and_an_update(swarm: &Swarm) {
+    for faulty in ["'PASSWORD=planted{{3planted'", "'PASSWORD=planted${'"] {
+        let refused = deploy(
+            swarm,
+            &STACK.replace("PASSWORD=planted-1", faulty),
+            "--dry-run",
+        );
+        let refused = format!("{:#}", refused.unwrap_err());
+        assert!(
+            refused.contains("shop.yml:8: ") && !refused.contains("planted"),
+            "{refused}"
+        );
+    }
     let refused = deploy(
         swarm,
         &STACK.replace("worker: {", "worker: {ports: ['2377:80'], "),

@@ -178,7 +178,10 @@ impl Planner<'_> {
                 let [old, new] = [&current.spec, spec].map(|it| it.clone().normalized());
                 (step.details).extend(other_changes(release::changed(&old, &new)));
             }
-            let warnings = services::warnings(self.api, spec, Vec::new()).await?;
+            // The leader has warned of the volumes, as they are after the earlier steps.
+            let mut rest = spec.clone();
+            rest.task.container.mounts.clear();
+            let warnings = services::warnings(self.api, &rest, Vec::new()).await?;
             step.warnings.splice(0..0, warnings.unwrap_or_default());
         }
         Ok(Plan {

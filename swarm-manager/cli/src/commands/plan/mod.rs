@@ -67,6 +67,19 @@ pub(super) async fn request(app: &App, request: &PlanRequest) -> Result<Plan, Cl
     }
 }
 
+/// Ends an error before a value that it quotes. A password with `{{` or `$` is no valid template or
+/// variable, and the reason quotes parts of it too.
+pub(super) fn without_values(error: CliError) -> CliError {
+    match error.to_string().split_once('"') {
+        Some((head, rest)) if rest.contains("{{") || rest.contains('$') => {
+            CliError::refused(format!(
+                "{head}a value that a dry run does not show. A literal $ is written $$ in a stack file, and a literal {{{{ is written {{{{\"{{{{\"}}}}"
+            ))
+        }
+        Some(_) | None => error,
+    }
+}
+
 /// The objects before a deployment, and those that it sends.
 pub(super) struct Objects<'a> {
     pub(super) services: Vec<&'a Service>,

@@ -80,7 +80,7 @@ async fn dry_run(
     };
     let found = plan::request(app, &request).await?;
     if let Some(refusal) = found.refusal {
-        return Err(CliError::refused(refusal.message));
+        return Err(plan::without_values(CliError::refused(refusal.message)));
     }
     let services: Vec<Service> = app.client.get("/services", &[]).await?;
     let networks: Vec<NetworkResource> = app.client.get("/networks", &[]).await?;

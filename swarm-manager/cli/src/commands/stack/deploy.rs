@@ -64,6 +64,14 @@ pub(super) fn flags() -> Vec<Flag> {
 }
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
+    let outcome = of_files(app, matches).await;
+    if matches.on("dry-run") {
+        return outcome.map_err(plan::without_values);
+    }
+    outcome
+}
+
+async fn of_files(app: &mut App, matches: &Matches) -> Outcome {
     let name = checked(&matches.args[0])?;
     let document = load(app, matches, true)?;
     let stack = stack(app, document, name)?;

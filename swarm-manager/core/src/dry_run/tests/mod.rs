@@ -160,12 +160,51 @@ fn volumes_decide_order_moves_waits_and_starts_without_data() {
     let renamed = edited(&world, "db", |spec| {
         spec.task.container.mounts = [mount("rows")].into();
     });
-    assert_eq!(renamed, [head, "volume at /4: data -> rows", GAP]);
+    assert_eq!(
+        renamed,
+        [
+            head,
+            "volume at /4: data -> rows",
+            GAP,
+            "! volume rows has no known data, and replaces volume data, whose data stays on n2"
+        ]
+    );
     let overlapping = edited(&world, "db", |spec| {
         new_image(spec);
         spec.update.get_or_insert_default().order = UpdateOrder::StartFirst;
     });
-    assert_eq!(overlapping, [head, IMAGE, GAP]);
+    assert_eq!(overlapping[..3], [head, IMAGE, GAP]);
+    assert!(
+        overlapping[3].starts_with("! updates are stop-first"),
+        "{overlapping:?}"
+    );
+}
+
+#[test]
+fn a_path_that_loses_its_volume_and_a_move_without_a_target_get_a_warning_and_a_rename_none() {
+    let (world, _) = World::with(database("db", "move"));
+    let last = |edit: fn(&mut ServiceSpec)| edited(&world, "db", edit).pop().unwrap();
+    let lost = "! /4 would no longer have the data of volume data, which";
+    assert_eq!(
+        last(|it| it.task.container.mounts.clear()),
+        format!("{lost} stays on n2")
+    );
+    assert_eq!(
+        last(|it| it.task.container.mounts[0].target = "/other".into()),
+        format!("{lost} is at /other instead")
+    );
+    let stalled = last(|it| constrain(it, "n9"));
+    assert!(stalled.contains("cannot move"), "{stalled}");
+    let mut renamed = of([database("db2", "move")]);
+    renamed.removed.push("db".into());
+    assert_eq!(
+        lines(&world.cluster, &renamed),
+        [
+            "Remove db: stops 1 task",
+            "Create db2: starts 1 task",
+            "image: nginx:1"
+        ]
+    );
 }
 
 #[test]
@@ -200,7 +239,22 @@ fn jobs_run_again_unless_they_have_a_schedule_and_rollouts_wait_for_them() {
     );
     constrain(&mut specs[0], "n9");
     new_image(&mut specs[2]);
-    let blocked = lines(&world.cluster, &of(specs));
+    let blocked = lines(&world.cluster, &of(specs.clone()));
+    for spec in specs {
+        let id = world
+            .cluster
+            .store
+            .service_by_name(&spec.annotations.name)
+            .unwrap()
+            .id
+            .clone();
+        world.update(&id, |stored| *stored = spec);
+    }
+    let scaled = edited(&world, "app", |spec| scale(spec, 2)).pop().unwrap();
+    assert!(
+        scaled.starts_with("! this change takes effect, but"),
+        "{scaled}"
+    );
     assert!(
         blocked[1].starts_with("! 1 task would wait: no suitable node"),
         "{blocked:?}"
@@ -337,7 +391,7 @@ fn a_plan_names_what_it_undoes_and_the_rollback_that_it_replaces() {
         edited(&world, "web", |_| {}),
         [
             "Keep web: ",
-            "deploying it again replaces the version to which a rollback returns"
+            "a rollback would no longer undo its last change"
         ]
     );
 }
