@@ -82,6 +82,15 @@ pub fn spawn_thread(name: &'static str, work: impl FnOnce() + Send + 'static) ->
 /// for one on a file system that never responds.
 pub fn shut_down(runtime: Runtime) {
     IS_SHUTTING_DOWN.store(true, Ordering::Relaxed);
+    // A task that is in a blocking call now runs on afterwards, and tokio ends it with a panic at its
+    // next timer. That is its cancellation, and no fault to report.
+    let report = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        let is_of_timer = |at: &panic::Location<'_>| at.file().ends_with("runtime/time/entry.rs");
+        if !info.location().is_some_and(is_of_timer) {
+            report(info);
+        }
+    }));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
 }
 

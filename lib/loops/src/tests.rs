@@ -23,6 +23,7 @@ fn assert_exit(code: i32, logged: &[&str], work: impl Future<Output = ()>) {
     let log = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{log}");
     assert!(logged.iter().all(|text| log.contains(text)), "{log}");
+    assert!(code != 0 || !log.contains("panicked"), "{log}");
 }
 
 fn broken() {
@@ -81,5 +82,21 @@ fn a_blocking_call_that_never_returns_does_not_prevent_the_exit() {
         });
         has_begun.await.unwrap();
         tracing::info!("blocked");
+    });
+}
+
+#[test]
+fn a_task_that_meets_the_stopped_timers_ends_without_a_panic_in_the_log() {
+    assert_exit(0, &["ended"], async {
+        let (began, has_begun) = oneshot::channel();
+        tokio::task::spawn_blocking(|| {
+            began.send(()).unwrap();
+            let poll_timer = || timeout(Duration::from_hours(1), pending::<()>()).now_or_never();
+            while panic::catch_unwind(poll_timer).is_ok() {
+                thread::yield_now();
+            }
+            tracing::info!("ended");
+        });
+        has_begun.await.unwrap();
     });
 }
