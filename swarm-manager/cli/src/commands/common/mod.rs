@@ -5,6 +5,7 @@ pub(super) mod files;
 pub(super) mod health;
 pub(super) mod labels;
 pub(super) mod logs;
+pub(super) mod policy_members;
 pub(super) mod prompt;
 pub(super) mod prune;
 pub(super) mod resolve;

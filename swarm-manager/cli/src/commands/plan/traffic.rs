@@ -12,7 +12,7 @@ use swarm_model::types::{Protocol, STACK_IMAGE_LABEL};
 
 use super::{Objects, step};
 use crate::app::App;
-use crate::commands::traffic::check::member;
+use crate::commands::common::policy_members::member;
 
 /// The services by name.
 type Members = BTreeMap<String, Member>;

@@ -4,24 +4,25 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use swarm_api::bans::{self, BanList};
-use swarm_api::network::{NetworkResource, local};
+use swarm_api::network::NetworkResource;
 use swarm_api::swarm::extensions::problem::{STATUS_PATH, Status};
 use swarm_api::swarm::{node::Node, service::Service, task::Task};
 use swarm_model::{
     labels::{
         policy::{
             Ports,
-            check::{End, Host, Member, Segment, Swarm},
+            check::{End, Host, Swarm},
             split_ports,
         },
         table::NODE_ALLOW_LIST,
         traffic,
     },
-    types::{AddressRange, Annotations, NetworkDriver, PortConfig, Protocol, PublishMode},
+    types::{AddressRange, NetworkDriver, Protocol},
 };
 
 use crate::{
     app::App,
+    commands::common::policy_members::{member, segment},
     error::{CliError, Outcome},
     flags::Matches,
 };
@@ -158,49 +159,5 @@ pub(super) fn host(node: &Node) -> Host {
     Host {
         addresses: addresses.filter_map(|it| it.parse().ok()).collect(),
         allow_list: list.map(subnets),
-    }
-}
-
-fn segment(network: &NetworkResource) -> Segment {
-    Segment {
-        network: Annotations {
-            name: network.name.clone(),
-            labels: network.labels.clone().unwrap_or_default(),
-        },
-        is_internal: network.internal,
-    }
-}
-
-pub(in crate::commands) fn member(service: &Service, networks: &[NetworkResource]) -> Member {
-    let spec = &service.spec;
-    let targets = || spec.attachments().iter().map(|it| &it.target);
-    let node_network = targets().find_map(|target| local::find(target));
-    let attached = networks.iter().filter(|network| {
-        node_network.is_none() && targets().any(|it| [&network.id, &network.name].contains(&it))
-    });
-    let ports = service.endpoint.ports.iter().filter_map(|port| {
-        Some(PortConfig {
-            name: String::new(),
-            protocol: match port.protocol.as_str() {
-                "" | "tcp" => Protocol::Tcp,
-                "udp" => Protocol::Udp,
-                _ => return None,
-            },
-            target_port: port.target_port.try_into().ok()?,
-            published_port: port.published_port.try_into().ok()?,
-            publish_mode: match port.publish_mode.as_str() {
-                "host" => PublishMode::Host,
-                _ => PublishMode::Ingress,
-            },
-        })
-    });
-    Member {
-        service: Annotations {
-            name: spec.name.clone(),
-            labels: spec.labels.clone(),
-        },
-        networks: attached.map(segment).collect(),
-        ports: ports.collect(),
-        node_network,
     }
 }

@@ -2,7 +2,7 @@
 //! commands.
 
 pub(super) mod capture;
-pub(super) mod check;
+mod check;
 pub(super) mod map;
 pub(super) mod policy;
 mod suggest;
