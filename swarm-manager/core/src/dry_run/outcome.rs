@@ -169,12 +169,13 @@ fn count_run(old: Option<&Service>, new: &Service, after: &Store, step: &mut Pla
 fn count_rollout(before: &Store, new: &Service, world: &World<'_>, step: &mut PlanStep) {
     let after = &world.store;
     let (old_slots, new_slots) = (live_slots(before, &new.id), live_slots(after, &new.id));
-    // A task that is still outdated counts too: the rollout stalls, or was not followed to its end.
+    // An outdated task counts too: the rollout stalls, was not followed to its end, or has started
+    // its successor already.
+    let is_outdated = |task: &&Task| is_task_dirty(new, task, after.node(&task.node));
     let is_replaced = |(key, old): &(&Slot, &Vec<&Task>)| {
-        new_slots.get(*key).into_iter().flatten().any(|task| {
-            old.iter().all(|it| it.id != task.id)
-                || is_task_dirty(new, task, after.node(&task.node))
-        })
+        let is_new = |task: &&Task| old.iter().all(|it| it.id != task.id);
+        let mut tasks = new_slots.get(*key).into_iter().flatten();
+        tasks.any(|it| is_new(it) || is_outdated(it) || old.iter().any(is_outdated))
     };
     let replaced: BTreeSet<&Slot> = (old_slots.iter().filter(is_replaced).map(|it| it.0)).collect();
     let kept = old_slots.keys().filter(|it| new_slots.contains_key(*it));
