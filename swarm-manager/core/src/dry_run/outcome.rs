@@ -174,8 +174,10 @@ fn count_rollout(before: &Store, new: &Service, world: &World<'_>, step: &mut Pl
     let is_outdated = |task: &&Task| is_task_dirty(new, task, after.node(&task.node));
     let is_replaced = |(key, old): &(&Slot, &Vec<&Task>)| {
         let is_new = |task: &&Task| old.iter().all(|it| it.id != task.id);
+        let has_ended = |task: &&Task| !after.task(&task.id).is_some_and(is_live);
+        let had_outdated = old.iter().any(|it| has_ended(it) && is_outdated(it));
         let mut tasks = new_slots.get(*key).into_iter().flatten();
-        tasks.any(|it| is_new(it) || is_outdated(it) || old.iter().any(is_outdated))
+        tasks.any(|it| is_new(it) || is_outdated(it) || had_outdated)
     };
     let replaced: BTreeSet<&Slot> = (old_slots.iter().filter(is_replaced).map(|it| it.0)).collect();
     let kept = old_slots.keys().filter(|it| new_slots.contains_key(*it));

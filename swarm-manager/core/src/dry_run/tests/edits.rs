@@ -178,7 +178,15 @@ fn compare(step: &PlanStep, before: &Store, after: &Store) -> usize {
         .partition(|it| it.iter().any(|it| is_new(&it.id)));
     let is_outdated = |it: &&Task| is_task_dirty(service, it, after.node(&it.node));
     let stalled = same.iter().filter(|it| it.iter().any(is_outdated)).count();
-    assert_eq!(step.replaced, (replaced.len() + stalled) as u64, "{step:?}");
+    // The successor of a start-first update may be older than this edit.
+    let has_handed_over = |tasks: &&&Vec<&Task>| {
+        let former = &old[&tasks[0].name()];
+        former.len() > tasks.len()
+            && former.iter().any(is_outdated)
+            && !tasks.iter().any(is_outdated)
+    };
+    let count = replaced.len() + stalled + same.iter().filter(has_handed_over).count();
+    assert_eq!(step.replaced, count as u64, "{step:?}");
     if step.action != PlanAction::Keep {
         assert!(
             stalled == 0 || warns("would stall") || warns("would not begin"),
