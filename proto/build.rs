@@ -7,8 +7,9 @@ mod conversions;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 13] = [
+    const FILES: [&str; 14] = [
         "swarm/v1/types.proto",
+        "swarm/v1/backups.proto",
         "swarm/v1/volumes.proto",
         "swarm/v1/bans.proto",
         "swarm/v1/users.proto",
@@ -39,6 +40,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ".swarm.v1.UnlockKey",
         ".swarm.v1.UnlockRequest",
         ".swarm.v1.BackupRequest",
+        ".swarm.v1.BackupCall",
+        ".swarm.v1.BackupStore",
         ".swarm.v1.RestoreRequest",
         ".swarm.v1.NodeKey",
         ".swarm.v1.RootCa",

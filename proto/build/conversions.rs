@@ -12,7 +12,21 @@ use prost_types::{
 
 /// Core types outside `swarm_model::types`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 14] = [
+const ELSEWHERE: [(&str, &str); 19] = [
+    (
+        "swarm_model::types",
+        "Archive Repository BackupSnapshot=Snapshot BackupFault BackupRun BackupPhase Recovery RestoreOrder RestorePhase VolumeRestore",
+    ),
+    (
+        "swarm_model::agent_call",
+        "BackupCall BackupJob BackupOutcome BackupProgress PruneTarget Pruned",
+    ),
+    (
+        "swarm_model::requests",
+        "BackupActivity BackupChange BackupReport BackupRow UncoveredMount",
+    ),
+    ("swarm_model::backup_store", "BackupStore"),
+    ("swarm_model::labels::backup", "Retention"),
     (
         "swarm_model::agent_call",
         "ProbePath ProbeRequest ProbePartner ProbeObservations ProbeLink LostBurst NetworkTestReport ProbeResult NetworkProblem UntestedNode",
@@ -77,7 +91,29 @@ const VARIANTS: [&str; 7] = [
 const TUPLES: [&str; 3] = ["EndpointKey", "TaskStatuses", "Programmed"];
 
 /// Fields of core types that are never sent. The receiver sets them to their default.
-const KEPT: [(&str, &[&str]); 10] = [
+const KEPT: [(&str, &[&str]); 12] = [
+    // Nodes need only know whether to keep their local copy.
+    (
+        "Archive",
+        &[
+            "generation",
+            "is_opted_out",
+            "group",
+            "max_freeze",
+            "attempt",
+            "error",
+            "is_skipped",
+            "snapshot",
+            "shrunk_from",
+            "pruned",
+            "prune_error",
+            "checks",
+            "checked",
+            "count",
+            "oldest",
+        ],
+    ),
+    ("Volume", &["restored_at", "awaits_restore"]),
     // Managers compare requests with it, and read it from their own store.
     ("Meta", &["older_spec"]),
     (
@@ -87,6 +123,7 @@ const KEPT: [(&str, &[&str]); 10] = [
             "lock",
             "removed",
             "removed_networks",
+            "backups",
             "feature_level",
         ],
     ),

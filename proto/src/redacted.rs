@@ -15,7 +15,7 @@ macro_rules! hidden {
 }
 
 hidden!(UnlockKey UnlockRequest NodeKey FileSpec FileInfo AssignmentsPart);
-hidden!(BackupRequest RestoreRequest SecretReply);
+hidden!(BackupCall BackupStore BackupRequest RestoreRequest SecretReply);
 
 impl fmt::Debug for wire::secret_reply::Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

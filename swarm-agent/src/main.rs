@@ -11,7 +11,7 @@
 //! | `worker`, `inspect` | the node's tasks; reports from the pinned maps |
 //! | `network` | the container network, in a swarm and outside one |
 //! | `state` | the agent's files |
-//! | `host` | what the host has |
+//! | `host`, `restic` | what the host has; the program that stores off-site backups |
 //! | `config` | the options |
 
 mod api_socket;
@@ -24,6 +24,7 @@ mod inspect;
 mod logging;
 mod network;
 mod plugins;
+mod restic;
 mod serve;
 mod standalone;
 mod state;

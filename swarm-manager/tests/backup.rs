@@ -40,6 +40,7 @@ async fn a_large_backup_from_a_follower_restores_an_autolocked_swarm_with_its_un
 
     let csr = new.write_key();
     let request = RestoreRequest {
+        store_file: None,
         key,
         csr_pem: csr.csr_pem,
         listen_addr: new.addr,

@@ -76,20 +76,22 @@ pub fn flag(query: &BTreeMap<String, String>, name: &str) -> bool {
     })
 }
 
+/// Parses a parameter with a Unix timestamp. A missing one is zero.
+pub fn time(query: &BTreeMap<String, String>, name: &'static str) -> Result<Timestamp, HttpError> {
+    let text = query.get(name).map_or("", String::as_str);
+    parse_timestamp(text).ok_or_else(|| HttpError::invalid_value(name, text))
+}
+
 impl LogOptions {
     /// Parses the query parameters. `swarm` is true for the log of a service or task, and false for
     /// a container's.
     pub fn from_query(query: &BTreeMap<String, String>, swarm: bool) -> Result<Self, HttpError> {
-        let time = |name: &'static str| {
-            let text = query.get(name).map_or("", String::as_str);
-            parse_timestamp(text).ok_or_else(|| HttpError::invalid_value(name, text))
-        };
         let lines = LogQuery {
             stdout: flag(query, "stdout"),
             stderr: flag(query, "stderr"),
             follow: flag(query, "follow"),
-            since: time("since")?,
-            until: time("until")?,
+            since: time(query, "since")?,
+            until: time(query, "until")?,
             tail: tail(query.get("tail").map_or("", String::as_str), swarm)?,
         };
         if lines.stdout || lines.stderr {

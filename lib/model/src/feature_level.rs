@@ -158,6 +158,9 @@ pub const USER_UPDATES: FeatureLevel = FeatureLevel(6);
 /// The first level with the variables of [`secret_env`].
 pub const SECRET_ENV: FeatureLevel = FeatureLevel(6);
 
+/// The first level with off-site backups.
+pub const BACKUPS: FeatureLevel = FeatureLevel(6);
+
 /// The level from which an agent sends background probes, and replies to them.
 pub const PATH_PROBES: FeatureLevel = FeatureLevel(5);
 /// From this level on, a network test sends bursts of TCP.

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | messages | `requests`, `assignments`, `agent_call`, `author`, `ca`, `import`, `local_images`, `rollout`, `volumes` |
 //! | rules of specs | `constraint`, `devices`, `drivers`, `feature_level`, `health_check`, `labels`, `local_networks`, `logs`, `spec_templates` |
-//! | helpers | `backoff`, `bans`, `error`, `image_reference`, `limits`, `matrix`, `network_options`, `spelling`, `standalone`, `sub_interface` |
+//! | helpers | `backoff`, `backup_store`, `bans`, `error`, `image_reference`, `limits`, `matrix`, `network_options`, `spelling`, `standalone`, `sub_interface` |
 //! | replicated state | `store`, `types`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -25,6 +25,7 @@ pub mod assignments;
 pub mod author;
 pub mod autolock;
 pub mod backoff;
+pub mod backup_store;
 pub mod bans;
 pub mod ca;
 pub mod constraint;

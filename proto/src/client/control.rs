@@ -1,17 +1,18 @@
 //! User requests to the cluster. The Engine API uses this client.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt as _, stream::BoxStream};
 use swarm_model::{
+    agent_call::BackupOutcome,
     autolock::SecretKey,
     ca::SigningRoot,
     error::{Code, ControlError},
     feature_level,
     id::{FileId, NetworkId, NodeId, ServiceId},
     requests::{
-        Deployment, DeploymentPlan, Leftover, Preview, Problem, RebalancePlan, Rotation,
-        TokenRotation, VolumeChange,
+        BackupChange, BackupReport, Deployment, DeploymentPlan, Leftover, Preview, Problem,
+        RebalancePlan, Rotation, TokenRotation, VolumeChange,
     },
     time::Timestamp,
     types::{
@@ -28,6 +29,8 @@ use crate::{MAX_MESSAGE_BYTES, Wire, wire};
 
 /// The metadata that names the client on whose behalf a change is requested.
 pub const AUTHOR_KEY: &str = "swarm-author";
+/// The longest wait for a list of snapshots. The agent gives up a silent store after a minute.
+const LIST_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Task counts of a service, as `service ls` shows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -342,6 +345,26 @@ impl ControlClient {
         };
         let mut rpc = self.rpc();
         read(within(CALL_TIMEOUT, rpc.change_volume(self.signed(request))).await?)
+    }
+
+    /// The state of the off-site backups and of the restores.
+    pub async fn backup_report(&self) -> Result<BackupReport, ControlError> {
+        let mut rpc = self.rpc();
+        read(within(CALL_TIMEOUT, rpc.get_backup_report(wire::Empty {})).await?)
+    }
+
+    /// Returns the number of a new restore, or else that of the last run that has begun.
+    pub async fn change_backups(&self, change: &BackupChange) -> Result<u64, ControlError> {
+        let (mut rpc, request) = (self.rpc(), self.signed(change.to_wire()));
+        Ok(within(CALL_TIMEOUT, rpc.change_backups(request))
+            .await?
+            .number)
+    }
+
+    /// Lists the snapshots of a volume in the off-site store.
+    pub async fn snapshots(&self, volume: &str) -> Result<BackupOutcome, ControlError> {
+        let (mut rpc, volume) = (self.rpc(), volume.to_owned());
+        read(within(LIST_TIMEOUT, rpc.list_snapshots(wire::ListJob { volume })).await?)
     }
 
     /// Lists the swarm's bans.

@@ -10,7 +10,7 @@ use swarm_model::{
     autolock::{KeyId, SecretKey},
     error::ControlError,
     id::NodeId,
-    types::{Availability, ClusterSpec, Subnet},
+    types::{Availability, ClusterSpec, FileData, Subnet},
 };
 use tonic::transport::Channel;
 
@@ -58,6 +58,8 @@ pub struct RestoreRequest {
     pub advertise_addr: SocketAddr,
     /// Availability of the new node.
     pub availability: Availability,
+    /// The file with the access to the off-site store that the backup is from.
+    pub store_file: Option<FileData>,
 }
 
 /// The result of [`LocalClient::init`].
@@ -149,6 +151,7 @@ impl LocalClient {
                 listen_addr: request.listen_addr.to_wire(),
                 advertise_addr: request.advertise_addr.to_wire(),
                 availability: request.availability.to_wire(),
+                store_file: request.store_file.unwrap_or_default().to_wire(),
             }),
             data: Vec::new(),
         };

@@ -31,7 +31,7 @@ mod walk;
 
 pub use fingerprint::{Fingerprint, fingerprint};
 pub use frame::Summary;
-pub use local::copy;
+pub use local::{copy, copy_with};
 pub use receiver::receive;
 pub use sender::{Pass, Snapshot, clone_time, has_reflinks, send};
-pub use walk::{allocated_bytes, named_bytes, uncompressed_bytes};
+pub use walk::{allocated_bytes, apparent_bytes, named_bytes, uncompressed_bytes};

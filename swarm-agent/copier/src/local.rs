@@ -1,5 +1,6 @@
 //! Both ends in one process.
 
+use std::io::Write;
 use std::path::Path;
 use std::{io, panic, thread};
 
@@ -15,14 +16,24 @@ pub fn copy(
     pass: Pass,
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> io::Result<Summary> {
+    let send = |out: &mut dyn Write| send(source, index_dir, pass, out);
+    copy_with(send, destination, progress).map(|it| it.0)
+}
+
+/// Receives the pass that `send` writes, and returns the results of both ends.
+pub fn copy_with<T: Send>(
+    send: impl FnOnce(&mut dyn Write) -> io::Result<T> + Send,
+    destination: &Path,
+    progress: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> io::Result<(T, Summary)> {
     let (mut input, mut out) = io::pipe()?;
     thread::scope(|scope| {
-        let sending = move || send(source, index_dir, pass, &mut out);
-        let sender = thread::Builder::new().spawn_scoped(scope, sending)?;
+        let sender = thread::Builder::new().spawn_scoped(scope, move || send(&mut out))?;
         let received = receive(destination, &mut input, progress);
         drop(input);
         let sent = sender.join().unwrap_or_else(|it| panic::resume_unwind(it));
         // The receiver's error includes the sender's, and explains its broken pipe.
-        received.and(sent)
+        let received = received?;
+        Ok((sent?, received))
     })
 }

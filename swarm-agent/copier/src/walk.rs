@@ -259,6 +259,14 @@ pub fn named_bytes(directory: &Path, is_counted: fn(&[u8]) -> bool) -> u64 {
     })
 }
 
+/// The length of the regular files with certain names, which does not depend on their holes.
+pub fn apparent_bytes(directory: &Path, is_counted: fn(&[u8]) -> bool) -> u64 {
+    sum_of_files(directory, |entry, file| {
+        let counts = file.is_file() && is_counted(entry.file_name().as_encoded_bytes());
+        if counts { file.len() } else { 0 }
+    })
+}
+
 /// The space that a copy of the files takes on a disk that does not compress.
 pub fn uncompressed_bytes(directory: &Path) -> u64 {
     sum_of_files(directory, |entry, file| {

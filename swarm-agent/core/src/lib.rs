@@ -12,6 +12,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod adoption;
+pub mod backups;
 pub mod datapath;
 pub mod environment_file;
 pub mod findings;

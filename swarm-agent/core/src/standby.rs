@@ -11,14 +11,11 @@ use swarm_model::{
     id::NodeId,
     labels::volume::MAX_FREEZE,
     types::{Generation, Volume, VolumeData},
+    volumes::shrinkage,
 };
 
 /// The space that a cycle leaves free on the disks at both ends.
 pub const RESERVE_BYTES: u64 = 128 << 20;
-/// The least loss of files that looks like a wipe. Locks, sockets and journals come and go.
-const MIN_LOST_FILES: u64 = 16;
-/// The least loss of bytes that looks like a wipe, unless none are left.
-const MIN_LOST_BYTES: u64 = 64 << 10;
 
 /// The file beside the data of a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,15 +177,10 @@ pub fn check_not_wiped(
     else {
         return Ok(());
     };
-    let [before, after] = [old, new].map(|it| it.bytes.saturating_sub(it.journal_bytes));
-    // Closing SQLite leaves one file of three.
-    let change = if old.arrived == new.arrived && old.directory != new.directory {
-        String::from("has another directory")
-    } else if new.files.saturating_mul(3) < old.files && old.files - new.files >= MIN_LOST_FILES {
-        format!("has shrunk from {} to {} files", old.files, new.files)
-    } else if after.saturating_mul(2) < before && (after == 0 || before - after >= MIN_LOST_BYTES) {
-        format!("has shrunk from {before} to {after} bytes")
-    } else {
+    let bytes = [old, new].map(|it| it.bytes.saturating_sub(it.journal_bytes));
+    let is_replaced = old.arrived == new.arrived && old.directory != new.directory;
+    let replaced = is_replaced.then(|| String::from("has another directory"));
+    let Some(change) = replaced.or_else(|| shrinkage([old.files, new.files], bytes)) else {
         return Ok(());
     };
     let name = &volume.name;

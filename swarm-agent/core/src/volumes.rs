@@ -53,6 +53,8 @@ pub struct OnDisk {
     pub removed: Option<VolumeId>,
     /// The volume's standby copies.
     pub standby: Slots,
+    /// The number of the restore that has fetched a whole snapshot for it.
+    pub restored: Option<u64>,
 }
 
 /// A volume on a node.
@@ -102,6 +104,8 @@ pub enum NodeStep {
     Install(Stamp),
     /// Give this slot of the standby the volume's name, with this stamp.
     Promote(u8, Stamp),
+    /// Give the fetched snapshot the volume's name, with this stamp.
+    InstallRestored(Stamp),
     /// Take the step [`Self::SetAside`] once no container runs with the copy.
     SetAsideUnused,
     /// Give the copy another name.
@@ -246,11 +250,12 @@ fn promotion(volume: &Volume, disk: &OnDisk) -> Option<NodeStep> {
     let cycle = volume
         .promoted
         .filter(|_| volume.data == VolumeData::Arriving && current(volume, disk).is_none())?;
-    let slot = standby::of_cycle(&disk.standby, cycle)?;
-    Some(match disk.copy {
-        Some(_) => NodeStep::SetAside,
-        None => NodeStep::Promote(slot, new_stamp(volume)),
-    })
+    let install = if disk.restored == Some(cycle) {
+        NodeStep::InstallRestored(new_stamp(volume))
+    } else {
+        NodeStep::Promote(standby::of_cycle(&disk.standby, cycle)?, new_stamp(volume))
+    };
+    Some(disk.copy.as_ref().map_or(install, |_| NodeStep::SetAside))
 }
 
 /// Under a strict policy, any copy may be the one that the operator chooses.

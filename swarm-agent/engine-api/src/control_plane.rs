@@ -16,12 +16,13 @@ use swarm_api::{
 };
 pub use swarm_model::requests::TokenRotation;
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, Reply, ReplyItem},
+    agent_call::{AgentRequest, BackupOutcome, CallFailure, Reply, ReplyItem},
     autolock::SecretKey,
     error::ControlError,
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     requests::{
-        Deployment, DeploymentPlan, Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange,
+        BackupChange, BackupReport, Deployment, DeploymentPlan, Findings, Grant, Preview,
+        RebalancePlan, Rotation, VolumeChange,
     },
     types::{
         ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
@@ -215,6 +216,15 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Moves or adopts a volume, or cancels its move.
     async fn change_volume(&self, name: &str, change: VolumeChange)
     -> Result<Volume, ControlError>;
+
+    /// The state of the off-site backups and of the restores.
+    async fn backup_report(&self) -> Result<BackupReport, ControlError>;
+
+    /// Returns the number of a new restore, or else that of the last run that has begun.
+    async fn change_backups(&self, change: BackupChange) -> Result<u64, ControlError>;
+
+    /// Lists the snapshots of a volume in the off-site store.
+    async fn snapshots(&self, volume: &str) -> Result<BackupOutcome, ControlError>;
 
     /// All users.
     async fn users(&self) -> Result<Vec<User>, ControlError>;

@@ -131,7 +131,12 @@ async fn add_swarm(
         .and_then(Result::ok)
         .map(|it| it.cluster.id.to_string());
     add_node(membership, swarm_id.unwrap_or_default(), metrics);
-    let problems = findings.map(|found| found.map(|it| add_problems(&it.problems, metrics)));
+    let problems = findings.map(|found| {
+        found.map(|it| {
+            add_problems(&it.problems, metrics);
+            add_backup(it.last_backup, metrics);
+        })
+    });
     let objects = objects.map(|added| ("cluster", is_added(&added)));
     let problems = problems.map(|added| ("problems", is_added(&added)));
     objects.into_iter().chain(problems).collect()
@@ -158,6 +163,18 @@ fn add_problems(problems: &[Problem], metrics: &mut Metrics) {
             (labels.map(|(name, value)| (name, value.to_owned())), count)
         }),
     );
+}
+
+fn add_backup(last: Option<Timestamp>, metrics: &mut Metrics) {
+    if let Some(last) = last.filter(|it| !it.is_zero()) {
+        let help = "Time since the start of the last complete off-site backup";
+        metrics.one(
+            Kind::Gauge,
+            "swarm_backup_age_seconds",
+            help,
+            now().since(last).as_secs(),
+        );
+    }
 }
 
 fn add_standbys(volumes: &[Volume], metrics: &mut Metrics) {

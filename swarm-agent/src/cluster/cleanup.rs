@@ -28,6 +28,9 @@ pub(crate) async fn remove(parts: &Parts) -> Vec<String> {
         problems.push(format!("keys of encrypted networks: {error}"));
     }
     parts.key.forget();
+    if let Err(error) = parts.options.volume_disk().forget_local_copies() {
+        problems.push(format!("the local copies of backups: {error}"));
+    }
     if let Err(error) = parts.state.forget() {
         problems.push(format!("the swarm's files: {error}"));
     }

@@ -122,6 +122,15 @@ pub(crate) struct Options {
     /// The manager's binary [default: swarm-manager beside this one]
     #[arg(long, global = true, env = "SWARM_MANAGER_BINARY")]
     pub(crate) manager_binary: Option<PathBuf>,
+    /// restic, which stores off-site backups: a path, or a name in PATH
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_RESTIC_PATH",
+        default_value = "restic",
+        value_name = "PATH"
+    )]
+    pub(crate) restic_path: PathBuf,
     /// Unprivileged user the manager runs as, by name or number [default: swarm-manager, or else an
     /// unused uid]
     #[arg(long, global = true, env = "SWARM_MANAGER_USER", value_name = "USER")]

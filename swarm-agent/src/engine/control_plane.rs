@@ -19,14 +19,15 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, Reply, ReplyItem},
+    agent_call::{AgentRequest, BackupOutcome, CallFailure, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
     error::{Code, ControlError},
     feature_level::PIPELINE_USERS,
     id::{FileId, NetworkId, NodeId, ServiceId},
     requests::{
-        Deployment, DeploymentPlan, Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange,
+        BackupChange, BackupReport, Deployment, DeploymentPlan, Findings, Grant, Preview,
+        RebalancePlan, Rotation, VolumeChange,
     },
     types::{
         CertificateIssuer, ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node,
@@ -305,6 +306,18 @@ impl ControlPlane for Cluster {
         change: VolumeChange,
     ) -> Result<Volume, ControlError> {
         self.writer().change_volume(name, &change).await
+    }
+
+    async fn backup_report(&self) -> Result<BackupReport, ControlError> {
+        self.member.control().backup_report().await
+    }
+
+    async fn change_backups(&self, change: BackupChange) -> Result<u64, ControlError> {
+        self.writer().change_backups(&change).await
+    }
+
+    async fn snapshots(&self, volume: &str) -> Result<BackupOutcome, ControlError> {
+        self.member.control().snapshots(volume).await
     }
 
     async fn users(&self) -> Result<Vec<User>, ControlError> {

@@ -28,6 +28,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::FindImage { .. }
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)
+        | AgentRequest::Backup(_)
         | AgentRequest::Usage
         | AgentRequest::Capture(_)
         | AgentRequest::Containers

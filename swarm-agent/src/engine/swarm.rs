@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::{cluster::agent_calls::backups, restic::Monitor};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -18,12 +19,15 @@ use swarm_api::{
 use swarm_model::{
     agent_call::NetworkTestReport,
     autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
+    backup_store::BackupStore,
     error::{Code, ControlError},
     feature_level,
     id::{NodeId, TaskId},
 };
 use swarm_proto::client::{AgentsClient, Phase};
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio_util::io::ReaderStream;
 
 use super::{LocalHost, task_exec};
 use crate::cluster::{manager_process::failure, membership::failed};
@@ -94,6 +98,25 @@ impl Swarm for LocalHost {
         let chunks = self.member.control().backup(key).await?;
         let chunks = chunks.map(|chunk| chunk.map(Bytes::from).map_err(std::io::Error::other));
         Ok(chunks.boxed())
+    }
+
+    async fn fetch_backup(&self, store: BackupStore) -> Result<(FileStream, SecretKey), HostError> {
+        let (options, monitor) = (self.member.parts().options.clone(), Monitor::default());
+        let _cancel = monitor.cancelled.clone().drop_guard();
+        let fetched = spawn_blocking(move || backups::state::fetch(&options, store, monitor)).await;
+        let (file, key) = fetched
+            .map_err(anyhow::Error::from)
+            .flatten()
+            .map_err(|error| {
+                HttpError::new(
+                    502,
+                    format!("cannot fetch the backup: {error:#}. Nothing was changed"),
+                )
+            })?;
+        Ok((
+            ReaderStream::new(tokio::fs::File::from_std(file)).boxed(),
+            key,
+        ))
     }
 
     async fn restore(

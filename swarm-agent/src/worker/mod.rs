@@ -53,7 +53,10 @@ pub(crate) use leader_link::LeaderLink;
 use persist::Persister;
 use shutdown::Shutdown;
 pub(crate) use sweep::{remove_containers, stop_containers};
-pub(crate) use volumes::{VolumeRecords, Volumes, check_standby, send_to_standby};
+pub(crate) use volumes::{
+    Skipped, VolumeRecords, Volumes, check_disk, check_standby, check_users, send_to_standby,
+    with_local_copies,
+};
 
 /// Time between two sweeps for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);

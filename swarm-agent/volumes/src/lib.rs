@@ -28,7 +28,7 @@ mod populate;
 mod record;
 
 pub use change_options::Kept;
-pub use homes::VolumeDisk;
+pub use homes::{Staging, VolumeDisk};
 pub use mount::check_options;
 
 /// A named volume.

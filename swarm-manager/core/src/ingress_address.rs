@@ -41,6 +41,7 @@ pub(crate) fn drive(draft: &mut Draft<'_>) {
     let holders: Vec<_> = addresses(labels)
         .into_iter()
         .flatten()
+        .filter(|_| cluster.recovery().is_none())
         .map(follow)
         .collect();
     if holders != cluster.holders {

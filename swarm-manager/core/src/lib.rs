@@ -15,7 +15,7 @@
 //! | the leader on a copy of the store | `dry_run` |
 //! | leader's loop and calls | `leader`, `local_images`, `network_plugins`, `network_test`, `secret_drivers` |
 //! | requests and sessions | `control`, `dispatch` |
-//! | controllers | `orchestrator`, `ingress_address`, `standby`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
+//! | controllers | `orchestrator`, `backups`, `ingress_address`, `standby`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -24,6 +24,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod allocator;
+pub mod backups;
 pub mod ca;
 pub mod control;
 pub mod dispatch;

@@ -531,6 +531,8 @@ impl Manager {
         swarm_loops::spawn_until("autolock", stopped(), keep);
         let plugins = network_plugins::run(Arc::clone(running));
         swarm_loops::spawn_until("network-plugins", stopped(), plugins);
+        let backups = api::agent_calls::backups::run(Arc::clone(running));
+        swarm_loops::spawn_until("backups", stopped(), backups);
         let (manager, raft) = (Arc::clone(self), running.raft.clone());
         let watch = async move {
             manager.fail(raft.until_failed().await);

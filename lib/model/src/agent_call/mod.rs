@@ -4,6 +4,7 @@
 //! A new kind of call is a variant of [`AgentRequest`], and of [`ReplyItem`] if it needs one. An
 //! agent that does not know a request replies [`CallFailure::Unsupported`].
 
+mod backup;
 mod capture;
 mod containers;
 mod diagnostics;
@@ -18,6 +19,9 @@ mod volumes;
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
+pub use backup::{
+    BackupCall, BackupJob, BackupOutcome, BackupProgress, CHECK_PARTS, Lane, PruneTarget, Pruned,
+};
 pub use capture::{CaptureBatch, CaptureRequest, CapturedFrame};
 pub use containers::StandaloneContainer;
 pub use diagnostics::DiagnosticFile;
@@ -107,6 +111,9 @@ pub enum AgentRequest {
     },
     /// A service's packets, until the call is cancelled: [`ReplyItem::Captured`].
     Capture(CaptureRequest),
+    /// A job of the off-site backups: [`ReplyItem::BackupProgress`], then one
+    /// [`ReplyItem::BackupOutcome`]. Only the leader requests this.
+    Backup(Box<BackupCall>),
 }
 
 impl AgentRequest {
@@ -115,7 +122,11 @@ impl AgentRequest {
     pub fn is_stream(&self) -> bool {
         matches!(
             self,
-            Self::Exec(_) | Self::ReadBlob { .. } | Self::ReadVolume(_) | Self::Capture(_)
+            Self::Exec(_)
+                | Self::ReadBlob { .. }
+                | Self::ReadVolume(_)
+                | Self::Capture(_)
+                | Self::Backup(_)
         )
     }
 }
@@ -163,6 +174,8 @@ pub enum ReplyItem {
     Container(StandaloneContainer),
     Diagnostic(DiagnosticFile),
     Captured(CaptureBatch),
+    BackupProgress(BackupProgress),
+    BackupOutcome(BackupOutcome),
 }
 
 /// An image that a node has.

@@ -6,8 +6,9 @@
 //! | `review` | what is refused, and what gets a warning |
 //! | `near_miss` | the labels that an unknown name may stand for |
 //! | `spellings` | the values that the previous release cannot read |
-//! | `traffic`, `policy`, `volume`, `node_wait`, `cron`, `rebalance`, `start` | what the values mean |
+//! | `traffic`, `policy`, `volume`, `backup`, `node_wait`, `cron`, `rebalance`, `start` | what the values mean |
 
+pub mod backup;
 pub mod cron;
 pub mod ingress_address;
 mod near_miss;

@@ -9,7 +9,7 @@ use alloc::{
 use swarm_go::value::{boolean, given};
 
 use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Task, Volume};
-use super::{cron, ingress_address, node_wait, policy, rebalance, start, traffic, volume};
+use super::{backup, cron, ingress_address, node_wait, policy, rebalance, start, traffic, volume};
 use crate::{devices, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
 
 /// The engine label that says where packets to published ports are forwarded.
@@ -349,8 +349,35 @@ pub const LABELS: &[Label] = &[
         name: volume::MAX_FREEZE,
         of: &[Service, Swarm],
         value: Some(("a duration; default `5s`", |it| text(volume::check(it)))),
-        effect: "How long such a copy may [freeze](../run/standby.md#the-freeze) the containers. \
+        effect: "How long such a copy or a backup may [freeze](../run/standby.md#the-freeze) the containers. \
             The swarm's label is the default.",
+        ..PLAIN
+    },
+    Label {
+        name: backup::OPT_OUT,
+        of: &[Service],
+        value: Some(("`none`", |it| text(backup::opts_out(it)))),
+        effect: "[Off-site backups](../operate/off-site-backups.md) leave out the volumes that \
+            only such services write to.",
+        ..PLAIN
+    },
+    Label {
+        name: backup::SCHEDULE,
+        of: &[Secret],
+        value: Some(("a schedule, at most once a minute", |it| {
+            text(backup::schedule(it))
+        })),
+        effect: "When the swarm is saved to the store that the secret names.",
+        ..PLAIN
+    },
+    Label {
+        name: backup::KEEP,
+        of: &[Secret],
+        value: Some((
+            "counts of `h`, `d`, `w`, `m`, `y`; default `7d,4w,6m`",
+            |it| text(backup::retention(it)),
+        )),
+        effect: "The hours, days, weeks, months and years of which the last snapshot stays.",
         ..PLAIN
     },
     Label {

@@ -119,24 +119,27 @@ pub fn max_downtime(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
 
 /// The schedule of a service's standby copies.
 pub fn standby(labels: &Labels) -> Result<Option<Schedule>, InvalidLabel> {
+    let read = |text: &str| {
+        copy_schedule(text).map_err(|reason| InvalidLabel::Standby(text.into(), reason))
+    };
+    let text = labels.get(STANDBY).and_then(|it| given(it));
+    text.map(read).transpose()
+}
+
+/// Reads the schedule of standby copies or of backups.
+pub(super) fn copy_schedule(text: &str) -> Result<Schedule, String> {
     /// Any instant will do.
     const SAMPLE: Timestamp = Timestamp(1_800_000_000_000_000_000);
-    let Some(text) = labels.get(STANDBY).and_then(|it| given(it)) else {
-        return Ok(None);
-    };
-    let invalid = |reason| InvalidLabel::Standby(text.into(), reason);
-    let schedule = Schedule::parse(text).map_err(invalid)?;
+    let schedule = Schedule::parse(text)?;
     let first = schedule.after(SAMPLE);
     match first.zip(first.and_then(|it| schedule.after(it))) {
-        Some((first, second)) if second.since(first) >= Duration::from_mins(1) => {
-            Ok(Some(schedule))
-        }
-        Some(_) => Err(invalid("a copy is made at most once a minute".into())),
-        None => Err(invalid("that day never comes".into())),
+        Some((first, second)) if second.since(first) >= Duration::from_mins(1) => Ok(schedule),
+        Some(_) => Err("a copy is made at most once a minute".into()),
+        None => Err("that day never comes".into()),
     }
 }
 
-/// The longest freeze of a service's tasks for a standby copy.
+/// The longest freeze of a service's tasks for a standby copy or a backup.
 pub fn max_freeze(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
     let limit = value(MAX_FREEZE, labels, swarm).and_then(duration);
     limit.unwrap_or(DEFAULT_MAX_FREEZE)

@@ -1,6 +1,7 @@
 //! The control API as its clients see it: requests, replies, and the lookups, checks and warnings
 //! that an agent applies, too. The leader's `control` turns requests into transactions.
 
+mod backup;
 mod changes;
 mod clock_skew;
 mod deployment;
@@ -12,6 +13,7 @@ mod public_error;
 mod replies;
 mod store_errors;
 
+pub use backup::{BackupActivity, BackupChange, BackupReport, BackupRow, UncoveredMount};
 pub use changes::{Leftover, REJOIN_GRACE, TokenRotation, VolumeChange};
 pub use clock_skew::{ClockMonitor, ClockSkew, check_clock};
 pub use deployment::{

@@ -77,6 +77,8 @@ kinds! {
     Volume "volume" "swarm-manager volume ls --all-nodes"
     VolumeCopies "volume-copies" "swarm-manager volume adopt {} NODE"
     Standby "standby" "swarm-manager volume sync {}"
+    Backup "backup" "swarm-manager backup run"
+    Restore "restore" "swarm-manager restore --resume"
 }
 
 /// The state of the swarm in a few numbers, and its problems.
@@ -93,6 +95,9 @@ pub struct Findings {
     pub warning: String,
     /// The ingress addresses. Empty without a quorum.
     pub holders: Vec<AddressHolder>,
+    /// The start of the last complete off-site backup, or zero before the first. `None` while
+    /// backups are off.
+    pub last_backup: Option<Timestamp>,
 }
 
 /// A manager, as the leader sees it or, without one, the node that asks.

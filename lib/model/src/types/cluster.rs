@@ -1,7 +1,7 @@
 //! The cluster object: cluster-wide settings, the certificate authority and the join tokens. There
 //! is exactly one.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 use core::{net::Ipv4Addr, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -73,6 +73,9 @@ pub struct Cluster {
     /// The holder of each ingress address that the labels name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<super::AddressHolder>,
+    /// The records of off-site backups, once they have been turned on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<Box<super::Backups>>,
 }
 
 /// The newest stored format that managers may write. Each release that adds to the format raises
@@ -108,6 +111,7 @@ impl Default for Cluster {
             next_dynamic_port: FIRST_DYNAMIC_PORT,
             feature_level: FeatureLevel::default(),
             holders: Vec::new(),
+            backups: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The object model, with SwarmKit's objects. The user's specification (`*Spec`) is kept apart from
 //! what managers decided or observed.
 
+mod backup;
 mod ban;
 pub mod cluster;
 mod condition;
@@ -27,6 +28,7 @@ mod volume;
 
 use alloc::{collections::BTreeMap, string::String};
 
+pub use backup::*;
 pub use ban::*;
 pub use cluster::*;
 pub use condition::*;

@@ -1,12 +1,12 @@
 //! The swarm's record of a named local volume: which node has its data. It outlives tasks and
 //! services.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Labels, Meta, Standby};
+use super::{Archive, Labels, Meta, Standby};
 use crate::{
     id::{NodeId, VolumeId},
     time::Timestamp,
@@ -63,9 +63,18 @@ pub struct Volume {
     /// Present while the volume has a standby copy, or should have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<Standby>,
-    /// The cycle whose standby copy the operator has made the data.
+    /// The cycle whose standby copy the operator has made the data, or the number of its restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promoted: Option<u64>,
+    /// The record of its off-site backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Box<Archive>>,
+    /// The store's index at the last restore in place of data. Older tasks are replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<u64>,
+    /// Whether its data was lost with all hosts. No task mounts it until it has a home again.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub awaits_restore: bool,
     /// What the operator should know: why a move was aborted, or who started without the data.
     pub message: String,
 }
@@ -379,6 +388,16 @@ impl Volume {
     /// Whether the nodes are searched for data that a home was known to have.
     pub fn is_lost(&self) -> bool {
         self.node.is_empty() && self.data != VolumeData::Expected
+    }
+
+    /// Whether runs of the off-site backup save it.
+    pub fn is_backed_up(&self) -> bool {
+        self.backup.as_ref().is_some_and(|it| it.is_covered)
+    }
+
+    /// Its latest off-site snapshot.
+    pub fn snapshot(&self) -> Option<&super::Snapshot> {
+        self.backup.as_ref()?.snapshot.as_ref()
     }
 
     /// What is recorded about a service.

@@ -4,6 +4,7 @@
 mod mounts;
 mod program;
 mod report;
+mod shrinkage;
 mod uncovered;
 mod user;
 mod warnings;
@@ -13,7 +14,8 @@ pub use mounts::{
     policy_of, prototype,
 };
 pub use report::{VolumeFact, VolumeReport};
-pub use uncovered::{image_volume, is_stateless, local_data};
+pub use shrinkage::shrinkage;
+pub use uncovered::{image_volume, is_stateless, is_volatile, local_data};
 pub use user::{replaced_by, user_of};
 pub use warnings::{
     of_copies as copies_warning, of_node as node_warnings, of_task as task_warnings,

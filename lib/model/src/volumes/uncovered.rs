@@ -28,7 +28,8 @@ pub fn local_data(container: &ContainerSpec) -> impl Iterator<Item = String> {
     })
 }
 
-fn is_volatile(path: &str) -> bool {
+/// Whether a path of the host is in a directory whose content ends with the running host.
+pub fn is_volatile(path: &str) -> bool {
     let is_below = |top| {
         path.strip_prefix(top)
             .is_some_and(|it| it.is_empty() || it.starts_with('/'))

@@ -361,7 +361,7 @@ fn away(
     let (name, home) = (&volume.name, &volume.hostname);
     let constraints = Constraint::parse_all(&spec.task.placement.constraints);
     let (reason, can_move) = match nodes.iter().find(|node| node.id == volume.node) {
-        _ if volume.data == VolumeData::Expected => return None,
+        _ if volume.data == VolumeData::Expected || volume.awaits_restore => return None,
         _ if volume.own_copy(&spec.annotations.name).is_some() => return None,
         None => ("has left the swarm", false),
         Some(node) if node.status.state == NodeState::Down => ("is down", false),

@@ -10,7 +10,9 @@ use swarm_api::{
 use swarm_model::{
     agent_call::NetworkTestReport,
     autolock::SecretKey,
+    backup_store::BackupStore,
     id::{NodeId, TaskId},
+    types::FileData,
     types::{Availability, ClusterSpec, Subnet},
 };
 use tokio::sync::mpsc;
@@ -73,6 +75,8 @@ pub struct HostRestore {
     pub data_path: Option<IpAddr>,
     /// Availability of this node.
     pub availability: Availability,
+    /// The file with the access to the off-site store that the backup is from.
+    pub store_file: Option<FileData>,
 }
 
 /// What the routes need of this node's membership in a swarm.
@@ -98,6 +102,9 @@ pub trait Swarm: Send + Sync + 'static {
 
     /// A backup of the cluster, sealed with `key`.
     async fn backup(&self, key: &SecretKey) -> Result<FileStream, HostError>;
+
+    /// The latest backup of a swarm's state in an off-site store, with its key.
+    async fn fetch_backup(&self, store: BackupStore) -> Result<(FileStream, SecretKey), HostError>;
 
     /// Makes a cluster from a backup, and returns like [`Swarm::init`].
     async fn restore(

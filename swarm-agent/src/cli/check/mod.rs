@@ -28,6 +28,7 @@ use crate::{
     cli::output::put,
     config::Options,
     host::{firewall, interfaces, route, rules},
+    restic::{self, ResticError},
     state::{NodeState, StateDir},
 };
 
@@ -44,6 +45,7 @@ pub(crate) fn run(flags: &ArgMatches) -> anyhow::Result<()> {
     let (options, of_options) = options::of_unit(flags)?;
     let mut findings = findings(&runtime.block_on(gather(&options))?);
     findings.push(runtime.block_on(firewall::read()).finding());
+    findings.push(of_restic(&options));
     findings.extend(of_options);
     put(table(&findings)?)?;
     let is_fit = findings.iter().all(|it| it.verdict != Verdict::Failure);
@@ -52,6 +54,26 @@ pub(crate) fn run(flags: &ArgMatches) -> anyhow::Result<()> {
         "this host cannot be a node yet: see the rows with FAIL"
     );
     Ok(())
+}
+
+/// restic is optional, so only one that cannot be used gets a warning.
+fn of_restic(options: &Options) -> Finding {
+    let advice = format!("for off-site backups, {}", restic::ADVICE);
+    let (verdict, found, advice) = match restic::version(&options.restic_path) {
+        Ok(version) => (Verdict::Ok, format!("restic {version}"), String::new()),
+        Err(error @ ResticError::Missing) => (Verdict::Ok, error.to_string(), advice),
+        Err(error) => (
+            Verdict::Warning,
+            format!("{:#}", anyhow::Error::new(error)),
+            advice,
+        ),
+    };
+    Finding {
+        subject: "backups",
+        verdict,
+        found,
+        advice,
+    }
 }
 
 fn table(findings: &[Finding]) -> anyhow::Result<String> {

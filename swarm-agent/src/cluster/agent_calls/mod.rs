@@ -1,5 +1,6 @@
 //! Serves the calls of managers to this node's agent; see [`swarm_model::agent_call`].
 
+pub(crate) mod backups;
 mod capture;
 mod containers;
 pub(crate) mod diagnostics;
@@ -59,6 +60,7 @@ pub(crate) struct CallHandler {
     tester: Arc<Tester>,
     source: Arc<volumes::Source>,
     sampler: Arc<usage::Sampler>,
+    backups: Arc<backups::BackupJobs>,
 }
 
 impl CallHandler {
@@ -71,6 +73,10 @@ impl CallHandler {
             tester: Arc::new(tester),
             source: Arc::default(),
             sampler: Arc::default(),
+            backups: Arc::new(backups::BackupJobs::new(
+                Arc::clone(&options),
+                Arc::clone(&host),
+            )),
             options,
             plane,
             executor: Arc::clone(&parts.executor),
@@ -180,6 +186,7 @@ impl CallHandler {
                 return diagnostics::send(Box::pin(files).await, &reply).await;
             }
             AgentRequest::Capture(it) => return capture::run(&self.options, it, &reply).await,
+            AgentRequest::Backup(it) => return Arc::clone(&self.backups).serve(*it, &reply).await,
             AgentRequest::Containers => containers::list(&*self.executor, &self.state).await?,
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
             AgentRequest::Volumes { name } => {

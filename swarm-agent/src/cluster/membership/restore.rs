@@ -108,6 +108,7 @@ impl Member {
             listen_addr: request.listen,
             advertise_addr: request.advertise,
             availability: request.availability,
+            store_file: request.store_file.clone(),
         };
         let chunks = ReceiverStream::new(backup).map(Vec::from).boxed();
         let issued = match self.local().restore(restore, chunks).await {

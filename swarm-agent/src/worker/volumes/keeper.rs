@@ -16,7 +16,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::{Assigned, lock, standby::StandbyKeeper, transfer::Transfer};
+use super::{Assigned, local_copy, lock, standby::StandbyKeeper, transfer::Transfer};
 use crate::worker::{WorkerContext, spec::TASK_LABEL};
 
 /// How often the disk is read while the record does not change. The operator may remove a volume,
@@ -72,6 +72,7 @@ impl Keeper {
             self.transfer = None;
             block_in_place(|| volumes.disk.forget_index(name))?;
         }
+        block_in_place(|| local_copy::tidy(volumes, name, info.as_ref().map(|it| &it.volume)))?;
         let Some(info) = info else {
             block_in_place(|| volumes.disk.forget_removal(name))?;
             let mut entries = lock(&volumes.entries);
@@ -157,7 +158,7 @@ async fn is_in_use(host: &WorkerContext, name: &str) -> anyhow::Result<bool> {
 
 /// Refuses a standalone container with the volume, which the managers can neither stop nor move,
 /// and a running task unless `tasks_may_run`.
-pub(super) async fn check_users(
+pub(crate) async fn check_users(
     host: &WorkerContext,
     name: &str,
     tasks_may_run: bool,

@@ -1,8 +1,11 @@
 //! The node's part in the homes and moves of volumes. Each assigned volume has a keeper, which makes
 //! the disk follow the record and reports what it finds. `transfer` is the target's side of a move,
-//! `standby` has both sides of a standby copy, and `pass` is what they share.
+//! `standby` has both sides of a standby copy, and `pass` is what they share. `local_copy` makes the
+//! copy for a backup, with the same `freeze` as a standby.
 
+mod freeze;
 mod keeper;
+mod local_copy;
 mod pass;
 mod standby;
 mod transfer;
@@ -32,6 +35,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 
 use super::{WorkerContext, spec::TASK_LABEL};
+pub(crate) use keeper::check_users;
+pub(crate) use local_copy::{Skipped, check_disk, with_local_copies};
 pub(crate) use standby::{check_standby, send_to_standby};
 
 /// The volumes that this node has a part in.
@@ -48,6 +53,10 @@ pub(crate) struct Volumes {
     /// By volume. Held from the check for another writer until a container runs.
     pub(super) starting: KeyedLock,
     standbys: standby::Standbys,
+    /// Held from the start of a backup's copy to the end of its upload.
+    local_copies: Mutex<BTreeMap<String, local_copy::LocalCopy>>,
+    /// Held during a freeze, of which a host has one at a time.
+    freezing: Mutex<()>,
 }
 
 type Entries = Arc<Mutex<BTreeMap<String, Arc<Assigned>>>>;
@@ -122,6 +131,8 @@ impl Volumes {
             closed: CancellationToken::new(),
             starting: KeyedLock::default(),
             standbys: standby::Standbys::default(),
+            local_copies: Mutex::default(),
+            freezing: Mutex::default(),
         }
     }
 

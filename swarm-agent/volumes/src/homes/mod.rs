@@ -9,8 +9,11 @@
 //! .removed/NAME             the identifier of the data that `volume rm` has removed
 //! .standby/NAME/0, 1        the slots of a standby copy, each with slot.json
 //! .standby-index/NAME/0, 1  the copier's index for each, at the home
+//! .backup/NAME/             the local copy that a backup uploads, with the copier's index
+//! .restored/NAME/           a fetched snapshot, with restore.json, until the leader commits it
 //! ```
 
+mod backup;
 mod standby;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +30,7 @@ use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::{dir_tree, mutex::lock, time};
 
+pub use self::backup::Staging;
 use super::{Record, STAGING_PREFIX, Volume, VolumeStore, check_name, discard};
 
 const STAMP: &str = "home.json";
@@ -95,6 +99,7 @@ impl VolumeDisk {
             incoming: incoming.or_else(|| staging.exists().then(Incoming::default)),
             removed: read(&self.path(REMOVED, name)?)?,
             standby: self.slots(name)?,
+            restored: self.restored(name)?,
         })
     }
 
@@ -120,6 +125,9 @@ impl VolumeDisk {
             NodeStep::Install(stamp) => self.install(name, &staging, stamp)?,
             NodeStep::Promote(slot, stamp) => {
                 self.install(name, &self.slot(name, *slot)?, stamp)?;
+            }
+            NodeStep::InstallRestored(stamp) => {
+                self.install(name, &self.path(backup::RESTORED, name)?, stamp)?;
             }
             NodeStep::SetAside => self.set_aside(name, &own)?,
             NodeStep::SetAsideIncoming => self.set_aside(name, &staging)?,
@@ -155,6 +163,7 @@ impl VolumeDisk {
         rename(from, &own)?;
         remove(&own.join(PROGRESS))?;
         remove(&own.join(standby::MARK))?;
+        remove(&own.join(backup::MARK))?;
         self.forget_removal(name)
     }
 
@@ -241,9 +250,15 @@ impl VolumeDisk {
 
     /// The space that is left for volumes.
     pub fn free_bytes(&self) -> Result<u64, Error> {
+        Ok(self.usage()?[1])
+    }
+
+    /// The bytes that are used on the volumes' disk, and those that are left.
+    pub fn usage(&self) -> Result<[u64; 2], Error> {
         let found = rustix::fs::statvfs(&self.0.root).map_err(io::Error::from);
         let found = found.map_err(Error::file("measure", &self.0.root))?;
-        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+        let blocks = [found.f_blocks.saturating_sub(found.f_bfree), found.f_bavail];
+        Ok(blocks.map(|it| it.saturating_mul(found.f_frsize)))
     }
 
     /// Where the copier keeps what it has sent of a volume.
@@ -295,6 +310,7 @@ impl VolumeDisk {
             REMOVED,
             standby::SLOTS,
             standby::INDEXES,
+            backup::COPIES,
         ]
         .map(|it| fs::read_dir(self.0.root.join(it)));
         let entries = lists.into_iter().flatten().flatten().flatten();

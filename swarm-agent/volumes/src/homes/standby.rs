@@ -120,7 +120,7 @@ impl VolumeDisk {
     }
 }
 
-fn make_private(directory: &Path) -> Result<(), Error> {
+pub(super) fn make_private(directory: &Path) -> Result<(), Error> {
     let made = fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)

@@ -1,6 +1,7 @@
 //! The commands: the tree of their names, and one file per command. A command reads its flags,
 //! calls the server, and prints the response.
 
+mod backup;
 mod ban;
 mod build;
 mod common;
@@ -31,7 +32,9 @@ mod volume;
 
 use std::future::ready;
 
-use self::common::{exec, files, health, labels, logs, prompt, prune, resolve, stats, tasks, wait};
+use self::common::{
+    exec, files, health, labels, logs, prompt, prune, resolve, stats, tasks, transfers, wait,
+};
 use crate::app::App;
 use crate::client::Query;
 use crate::command::{Arguments, Command, Leaf, Node, Section};
@@ -262,8 +265,10 @@ const TOP_LEVEL: &[Command] = &[
         Section::Swarm,
         user::COMMANDS,
     ),
-    swarm::BACKUP.section(Section::Swarm),
-    swarm::RESTORE.section(Section::Swarm),
+    backup::BACKUP.section(Section::Swarm),
+    backup::LS.section(Section::Swarm),
+    backup::RUN.section(Section::Swarm),
+    backup::RESTORE.section(Section::Swarm),
     // The binary's `main` runs it if it is the first word.
     leaf(
         "recover",

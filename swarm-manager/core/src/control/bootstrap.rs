@@ -75,6 +75,7 @@ pub fn bootstrap(
         lock,
         removed: RemovedNodes::default(),
         holders: Vec::new(),
+        backups: None,
         removed_networks: Vec::new(),
         default_address_pools: request.default_address_pools,
         subnet_size: request.subnet_size,

@@ -4,6 +4,7 @@
 //! beyond the stored objects. The leader allocates addresses and schedules tasks after the
 //! transaction is committed.
 
+mod backups;
 mod ban;
 mod bootstrap;
 mod cluster;
@@ -21,6 +22,7 @@ use swarm_model::{
     types::{Meta, Version},
 };
 
+pub use backups::{backup_report, change_backups, recover, take_backup_outcome};
 pub use ban::{change_bans, with_unenforced_bans};
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, update_cluster};

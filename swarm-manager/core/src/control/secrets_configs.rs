@@ -26,6 +26,7 @@ pub fn create_file(
 ) -> Result<(FileId, Transaction), ControlError> {
     sizes::object(kind.name(), &spec.annotations, None)?;
     validate::file_spec(kind, &spec)?;
+    validate::backups::check_file(store, kind, &spec)?;
     let name = &spec.annotations.name;
     if store.file_by_name(kind, name).is_some() {
         let text = format!("{} {name} already exists", kind.name());
@@ -65,6 +66,7 @@ pub fn update_file(
         .annotations
         .labels
         .clone_from(&spec.annotations.labels);
+    validate::backups::check_file(store, kind, &file.spec)?;
     file.meta.note_new_spec();
     let current = file.meta.version;
     Ok(Transaction::new(now).put(Object::File(file), current))

@@ -218,6 +218,7 @@ fn check_needs(
     let current = own.and_then(|id| store.service(id));
     validate::start_order::check(store, &spec.annotations, current)?;
     validate::secret_env::check(store, spec, current)?;
+    validate::backups::check_service(store, spec)?;
     check_networks(store, spec)
 }
 

@@ -27,7 +27,7 @@ use crate::{
     volumes::{begin_recheck, hostname, knows_homes, with_new_home},
 };
 
-fn refused(text: String) -> ControlError {
+pub(super) fn refused(text: String) -> ControlError {
     ControlError::new(Code::FailedPrecondition, text)
 }
 
@@ -41,7 +41,7 @@ fn find<'s>(store: &'s Store, name: &str) -> Result<&'s Volume, ControlError> {
 }
 
 /// Refuses a name without a home that a service gives to a plugin's volume.
-fn check_not_of_plugin(store: &Store, name: &str) -> Result<(), ControlError> {
+pub(super) fn check_not_of_plugin(store: &Store, name: &str) -> Result<(), ControlError> {
     let containers = store.services().map(|it| &it.spec.task.container);
     let mut mounts = containers.flat_map(ContainerSpec::plugin_mounts);
     match mounts.find(|(_, mount)| mount.source == name) {
@@ -193,14 +193,33 @@ fn promote(
                 "volume {name} has just got a newer copy: try again"
             )));
         }
-        adopt(draft, name, node, false, rng)?;
-        let mut volume = draft.volume(name).cloned().unwrap_or_default();
-        (volume.data, volume.promoted) = (VolumeData::Arriving, Some(cycle));
-        for old in &mut volume.old_copies {
-            old.is_newer |= old.node == before.node;
-        }
-        draft.put_volume(volume);
+        install_older_copy(draft, name, node, cycle, rng)?;
     }
+    Ok(())
+}
+
+/// Has a node give the volume's name to the copy of a cycle or a restore. The home sets its data aside.
+pub(super) fn install_older_copy(
+    draft: &mut Draft<'_>,
+    name: &str,
+    node: &Node,
+    number: u64,
+    rng: &mut dyn Random,
+) -> Result<(), ControlError> {
+    let before = draft.volume(name).cloned().unwrap_or_default();
+    if before.node == node.id {
+        draft.put_volume(Volume {
+            data: VolumeData::Missing,
+            ..before.clone()
+        });
+    }
+    adopt(draft, name, node, false, rng)?;
+    let mut volume = draft.volume(name).cloned().unwrap_or_default();
+    (volume.data, volume.promoted) = (VolumeData::Arriving, Some(number));
+    for old in &mut volume.old_copies {
+        old.is_newer |= old.node == before.node;
+    }
+    draft.put_volume(volume);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Converts store objects to the items of an assignment set.
 
-use alloc::{collections::BTreeSet, string::String, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
 use swarm_model::{
@@ -16,9 +16,9 @@ use swarm_model::{
     spec_templates::Context,
     store::{ObjectId, Store},
     types::{
-        Annotations, Attachment, ConditionKind, ContainerSpec, EndpointMode, Meta, MovePhase,
-        MoveRetry, Network, Node, NodeState, PublishMode, Service, StoredFile, Task, TaskSpec,
-        TaskState, Volume, VolumeData,
+        Annotations, Archive, Attachment, ConditionKind, ContainerSpec, EndpointMode, Meta,
+        MovePhase, MoveRetry, Network, Node, NodeState, PublishMode, Service, StoredFile, Task,
+        TaskSpec, TaskState, Volume, VolumeData,
     },
     volumes::mounted,
 };
@@ -72,6 +72,14 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
                 search: Vec::new(),
                 retry: MoveRetry::default(),
                 message: String::new(),
+                backup: volume.is_backed_up().then(|| {
+                    Box::new(Archive {
+                        is_covered: true,
+                        ..Archive::default()
+                    })
+                }),
+                restored_at: None,
+                awaits_restore: false,
                 ..volume.clone()
             };
             if let Some(recheck) = &mut volume.recheck {

@@ -4,7 +4,7 @@
 use swarm_model::{
     id::{NodeId, ServiceId, TaskId},
     store::{ObjectId, Store, Touched},
-    types::{ServiceMode, TaskState},
+    types::{ServiceMode, TaskState, VolumeData},
 };
 
 use super::{Leader, waiting::Waiting};
@@ -38,9 +38,11 @@ impl Leader {
                 self.dirty.addresses = true;
                 self.tracker.clear();
                 // The swarm's labels are defaults for volumes, and a new level adopts them.
-                let services = store.services();
-                let mounting = services.filter(|it| !it.spec.task.container.mounts.is_empty());
-                self.dirty.services.extend(mounting.map(|it| it.id.clone()));
+                // A recovery holds tasks and cron jobs.
+                self.dirty.room = true;
+                let affected = (store.services())
+                    .filter(|it| !it.spec.task.container.mounts.is_empty() || it.cron.is_some());
+                self.dirty.services.extend(affected.map(|it| it.id.clone()));
             }
             ObjectId::Volume(name) => self.note_volume(store, name),
             ObjectId::Network(id) => {
@@ -93,7 +95,7 @@ impl Leader {
             }
         }
         self.dirty.room = true;
-        if volume.moving.is_some() {
+        if volume.moving.is_some() || volume.data == VolumeData::Arriving {
             self.note_node(store, &volume.node);
         }
     }

@@ -222,13 +222,14 @@ impl Leader {
         }
     }
 
-    /// Returns when a move or a standby copy is due.
+    /// Returns when a move, a standby copy or a backup is due.
     fn drive_volumes(&self, draft: &mut Draft<'_>, rng: &mut dyn Random) -> Option<Timestamp> {
         let moves = volume_moves::drive(draft, &self.placements);
         volumes::conclude_rechecks(draft, rng);
         volumes::conclude_searches(draft);
         let cycles = crate::standby::drive(draft, &self.placements);
-        moves.into_iter().chain(cycles).min()
+        let backups = crate::backups::drive(draft, &self.placements, rng);
+        [moves, cycles, backups].into_iter().flatten().min()
     }
 
     /// Adds the removals of retired secrets and configs. `None` if there is nothing to write.

@@ -17,6 +17,7 @@ use swarm_model::{
 use super::Leader;
 use crate::{
     allocator::{allocate_network, allocate_node, allocate_service, allocate_tasks, is_pending},
+    backups,
     orchestrator::{cron, is_updating, reconcile_service, start_order},
     scheduler::schedule,
     volumes,
@@ -103,7 +104,7 @@ impl Leader {
         }
         let mut pending = self.unplaced.tasks(id);
         pending.extend(draft.waiting(id, TaskState::Pending));
-        let pending = Vec::from_iter(pending);
+        let pending = backups::without_held(draft, Vec::from_iter(pending));
         if !start_order::keep_pending(draft, id, &pending) {
             let wake = schedule(draft, &mut self.placements, &pending, rng);
             self.wake_at(

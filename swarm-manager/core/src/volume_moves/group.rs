@@ -26,8 +26,15 @@ use crate::{
     volumes::{hostname, immovable_data, raise_epoch},
 };
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Move,
+    Copy,
+    Restore,
+}
+
 /// What moves together.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Group {
     home: NodeId,
     /// Ordered by name.
@@ -100,15 +107,26 @@ pub(super) fn must_leave(draft: &Draft<'_>, volume: &Volume) -> bool {
 impl Group {
     /// The group of a volume, or why it cannot move.
     pub(crate) fn of(draft: &Draft<'_>, first: &Volume) -> Result<Self, String> {
-        Self::gather(draft, first, true)
+        Self::gather(draft, first, Purpose::Move)
     }
 
-    /// The group of a volume for a standby copy, which data that cannot move does not prevent.
+    /// The group of a volume for a standby copy or a backup, which data that cannot move does not prevent.
     pub(crate) fn of_standby(draft: &Draft<'_>, first: &Volume) -> Result<Self, String> {
-        Self::gather(draft, first, false)
+        Self::gather(draft, first, Purpose::Copy)
     }
 
-    fn gather(draft: &Draft<'_>, first: &Volume, is_move: bool) -> Result<Self, String> {
+    /// The group of a volume for a restore, wherever its volumes are or were.
+    pub(crate) fn of_restore(draft: &Draft<'_>, first: &Volume) -> Self {
+        let group = Self::gather(draft, first, Purpose::Restore);
+        Self {
+            home: NodeId::default(),
+            level: feature_level::BACKUPS,
+            ..group.unwrap_or_default()
+        }
+    }
+
+    fn gather(draft: &Draft<'_>, first: &Volume, purpose: Purpose) -> Result<Self, String> {
+        let (is_move, is_restore) = (purpose == Purpose::Move, purpose == Purpose::Restore);
         let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
         let services = draft.services().filter(has_mounts);
         let services = services.filter(|it| is_move || !it.spec.mode.is_per_node());
@@ -119,14 +137,16 @@ impl Group {
             if volumes.insert(&volume.name, volume).is_some() {
                 continue;
             }
-            check_volume(volume)?;
+            if !is_restore {
+                check_volume(volume)?;
+            }
             for task in others.extract_if(.., |task| mounts(task, volume)) {
                 if is_move {
                     check_user(draft, &task, volume)?;
                 }
                 let beside = followed(draft, &task).into_iter();
                 let beside = beside.filter_map(|(mount, _)| draft.volume(&mount.name));
-                open.extend(beside.filter(|it| it.node == first.node));
+                open.extend(beside.filter(|it| is_restore || it.node == first.node));
                 tasks.push(task);
             }
         }
@@ -175,7 +195,7 @@ impl Group {
             return Err(format!("the agent of {name} is too old: upgrade it"));
         }
         let name = hostname(draft, &target.id);
-        if home.and_then(architecture) != architecture(target) {
+        if home.is_some_and(|it| architecture(it) != architecture(target)) {
             return Err(format!("{name} has another CPU architecture"));
         }
         let has_other_data = |it: &&Volume| it.other_copy(&target.id).is_some();
@@ -195,7 +215,8 @@ impl Group {
     ) -> Result<Vec<&'d Node>, String> {
         const NAMED: usize = 3;
         let (mut fitting, mut refusals) = (Vec::new(), Vec::new());
-        for node in draft.nodes().filter(|node| node.id != self.home) {
+        let others = draft.nodes().filter(|it| it.id != self.home);
+        for node in others.filter(|it| !it.is_replaced()) {
             match self.check_target(draft, placements, node) {
                 Ok(()) => fitting.push(node),
                 Err(reason) => refusals.push(reason),

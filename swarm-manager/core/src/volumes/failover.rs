@@ -90,9 +90,10 @@ fn uniting_move(draft: &Draft<'_>, task: &Task, other: &NodeId) -> Option<String
     is_possible.then(|| format!(": `volume move {name} {host}` brings its volumes together"))
 }
 
-/// Records the copy of a writer away from the home, unless that is another instance's.
+/// Records the copy of a writer away from the home, unless that is another instance's. The writers
+/// of a volume that awaits its restore are from before the loss of the hosts.
 pub(super) fn note_copy(draft: &Draft<'_>, volume: &mut Volume, task: &Task) {
-    let is_away = volume.node != task.node && !volume.hostname.is_empty();
+    let is_away = volume.node != task.node && !volume.hostname.is_empty() && !volume.awaits_restore;
     if is_away && writes(task, &volume.name) && !has_instance(draft, task, volume, &task.node) {
         volume.add_other_copy(&task.node, false);
     }

@@ -4,7 +4,7 @@ use swarm_model::{
     id::NodeId,
     store::Draft,
     types::{MovePhase, Node, Task, TaskState, VolumeData},
-    volumes::{followed, image_volume},
+    volumes::{followed, image_volume, mounted},
 };
 
 use super::placement::{holding_data, is_displaced, ranked, stays};
@@ -41,13 +41,22 @@ pub(crate) fn hold(draft: &Draft<'_>, task: &Task) -> Hold {
     // A task that is bound to a node before the scheduler sees it.
     let is_misplaced = task.status.state < TaskState::Assigned
         && matches!(home_of(draft, task), Home::At(home) if home != task.node);
-    if is_evicted || is_misplaced {
+    if is_evicted || is_misplaced || has_replaced_data(draft, task) {
         Hold::Evicted
     } else if stays(draft, task, &task.node) {
         Hold::Stays
     } else {
         Hold::Free
     }
+}
+
+/// Whether a restore has set aside the data that the task mounts, even if it does not follow it.
+pub(crate) fn has_replaced_data(draft: &Draft<'_>, task: &Task) -> bool {
+    let made = task.meta.older_spec.unwrap_or_default().0;
+    let mut volumes = mounted(task)
+        .into_iter()
+        .filter_map(|it| draft.volume(&it.name));
+    volumes.any(|it| it.node == task.node && Some(made) < it.restored_at)
 }
 
 /// Where the data of a slot is that waits for its node.

@@ -47,11 +47,11 @@ use swarm_model::{
 };
 
 pub(crate) use failover::note_placed;
-pub(crate) use hold::{Hold, Home, hold, home_of, is_at_home};
+pub(crate) use hold::{Hold, Home, has_replaced_data, hold, home_of, is_at_home};
 pub(crate) use placement::{Place, has_places, immovable_data, places, returning};
 pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
-pub(crate) use search::conclude_searches;
+pub(crate) use search::{conclude_searches, is_searched};
 pub(crate) use users::follow_service;
 pub(crate) use writers::{instance_nodes, is_exclusive};
 
@@ -104,6 +104,8 @@ pub(crate) fn with_new_home(
         moving: None,
         standby: None,
         promoted: None,
+        restored_at: None,
+        awaits_restore: false,
         retry: MoveRetry::default(),
         old_copies,
         other_copies,

@@ -35,6 +35,11 @@ pub(super) fn is_complete(draft: &Draft<'_>, volume: &Volume) -> bool {
     })
 }
 
+/// Whether the search for a volume has ended without a copy.
+pub(crate) fn is_searched(draft: &Draft<'_>, volume: &Volume) -> bool {
+    volume.node.is_empty() && is_complete(draft, volume) && copies(draft, volume).is_empty()
+}
+
 /// A node that could not be asked, and on which the task could run.
 pub(super) fn unreachable<'d>(
     draft: &'d Draft<'_>,
@@ -94,6 +99,9 @@ fn next(draft: &Draft<'_>, mut volume: Volume) -> Option<Volume> {
         let former = core::mem::replace(&mut volume.hostname, hostname(draft, &volume.node));
         volume.search.clear();
         volume.replaces.clear();
+        if core::mem::take(&mut volume.awaits_restore) {
+            volume.message.clear();
+        }
         // The machine of a home that a restore has replaced has come back as the new one.
         let was_home = |id| {
             draft
@@ -110,5 +118,6 @@ fn next(draft: &Draft<'_>, mut volume: Volume) -> Option<Volume> {
     }
     let is_needed =
         volume.is_lost() && (volume.policy().is_strict() || !is_complete(draft, &volume));
-    (is_used || is_needed).then_some(volume)
+    (is_used || is_needed || (volume.awaits_restore && volume.snapshot().is_some()))
+        .then_some(volume)
 }

@@ -33,6 +33,7 @@ pub(super) fn findings(store: &Store, running: &Running) -> Findings {
         duplicates: running.duplicates.addresses(),
         root_expires: root.and_then(|pem| root_expiry(pem).ok()),
         network_test: running.agents.last_network_test(),
+        backup_jobs: running.agents.backups.activities(),
     };
     control::findings(store, &seen, now())
 }

@@ -59,6 +59,7 @@ impl Local for LocalApi {
             listen_addr: SocketAddr::from_wire(first.listen_addr).map_err(malformed)?,
             advertise_addr: SocketAddr::from_wire(first.advertise_addr).map_err(malformed)?,
             availability: Availability::from_wire(first.availability).map_err(malformed)?,
+            store_file: (!first.store_file.is_empty()).then(|| first.store_file.into()),
         };
         let data = parts.map_ok(|part| part.data).map_err(io::Error::other);
         let chunks: Chunks = data.fuse().boxed();

@@ -114,8 +114,13 @@ fn store_state(
         addr: Some(request.advertise_addr.ip()),
         manager: None,
     };
-    let index = store.index() + 1;
-    store.apply(index, control::restore(&store, new, now())?)?;
+    store.apply(store.index() + 1, control::restore(&store, new, now())?)?;
+    if let Some(file) = &request.store_file {
+        let own = &sole_member.node_id;
+        let recovery = control::recover(&store, own, file, now(), &mut SystemRandom)?;
+        store.apply(store.index() + 1, recovery)?;
+    }
+    let index = store.index();
     StateDb::remove(dir).map_err(refused)?; // remains of an interrupted attempt
     let db = StateDb::open(dir).map_err(refused)?;
     let lock = store.cluster().map(|cluster| cluster.lock.clone());

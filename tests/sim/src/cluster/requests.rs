@@ -8,7 +8,7 @@ use swarm_manager_core::control;
 use swarm_model::{
     error::{Code, ControlError},
     id::NodeId,
-    requests::VolumeChange,
+    requests::{BackupChange, VolumeChange},
     store::{Store, Transaction},
     time::Timestamp,
     types::{
@@ -36,6 +36,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 /// The author of requests that name none.
 pub(crate) const OPERATOR: &str = "admin";
 
+/// The name of the secret for off-site backups.
+pub(crate) const OFF_SITE: &str = "offsite";
+
 /// A request.
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
@@ -55,6 +58,8 @@ pub(crate) enum Request {
         edit: Edit,
     },
     Restore(Backup),
+    TurnOnBackups,
+    ChangeBackups(BackupChange),
     ChangeVolume {
         name: String,
         change: VolumeChange,
@@ -208,6 +213,10 @@ impl Process {
             Request::Restore(backup) => {
                 backup.restore(store, &self.cluster.host(self.host).node_id, now)
             }
+            Request::TurnOnBackups => {
+                Ok(control::create_file(store, FileKind::Secret, off_site(), now, &mut rng)?.1)
+            }
+            Request::ChangeBackups(change) => Ok(control::change_backups(store, change, now)?.1),
             Request::ChangeVolume { name, change } => {
                 control::change_volume(store, name, change, now, &mut rng)
             }
@@ -246,10 +255,8 @@ impl Process {
                 let id = swarm_model::requests::find_network(store, name)?.id.clone();
                 let mut removed = control::remove_network(store, &id, now)?;
                 let kind = FileKind::Secret;
-                let id = swarm_model::requests::find_file(store, kind, name)?
-                    .id
-                    .clone();
-                let secret = control::remove_file(store, kind, &id, now)?;
+                let secret = swarm_model::requests::find_file(store, kind, name)?;
+                let secret = control::remove_file(store, kind, &secret.id, now)?;
                 removed.changes.extend(secret.changes);
                 Ok(removed)
             }
@@ -368,4 +375,21 @@ pub(crate) async fn send_request(
         response.ok()
     };
     within(RESPONSE_TIMEOUT, exchange).await.flatten()
+}
+
+fn off_site() -> FileSpec {
+    let schedule = (
+        swarm_model::labels::backup::SCHEDULE.to_owned(),
+        "@every 1m".to_owned(),
+    );
+    FileSpec {
+        annotations: Annotations {
+            name: OFF_SITE.to_owned(),
+            labels: [schedule].into(),
+        },
+        data: b"RESTIC_REPOSITORY=/store\nRESTIC_PASSWORD=word"
+            .to_vec()
+            .into(),
+        ..FileSpec::default()
+    }
 }

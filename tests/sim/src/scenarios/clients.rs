@@ -142,6 +142,8 @@ fn before(cluster: &Cluster, request: &Request) {
         | Request::Edit { .. }
         | Request::Restore(_)
         | Request::ChangeVolume { .. }
+        | Request::TurnOnBackups
+        | Request::ChangeBackups(_)
         | Request::CreateNetwork { .. }
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }
@@ -191,6 +193,8 @@ fn after(cluster: &Cluster, request: &Request, floor: u64, response: &Response) 
         | Request::Edit { .. }
         | Request::Restore(_)
         | Request::ChangeVolume { .. }
+        | Request::TurnOnBackups
+        | Request::ChangeBackups(_)
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }
         | Request::RotateToken { .. }

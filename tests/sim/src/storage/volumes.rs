@@ -87,6 +87,8 @@ pub(crate) struct VolumeDisk {
     pub(crate) standby: BTreeMap<(String, u8), (Slot, Content)>,
     /// The slots that have become volumes, as they were then.
     pub(crate) promoted: Vec<(String, Writes)>,
+    /// The fetched snapshots, with the numbers of their restores. They are synced at once.
+    pub(crate) restored: BTreeMap<String, (u64, Writes)>,
     /// The copies that were set aside, with their former names.
     aside: Vec<(String, Content)>,
     removed: BTreeMap<String, VolumeId>,
@@ -104,6 +106,7 @@ impl VolumeDisk {
             incoming: self.staging.get(name).map(|it| it.incoming.clone()),
             removed: self.removed.get(name).cloned(),
             standby: self.slots(name),
+            restored: self.restored.get(name).map(|it| it.0),
         }
     }
 
@@ -144,8 +147,18 @@ impl VolumeDisk {
                 self.copies
                     .insert(name.to_owned(), Directory::new(content, stamp));
             }
+            NodeStep::InstallRestored(stamp) => {
+                self.removed.remove(name);
+                let mut content = Content::default();
+                content.mirror(&self.restored.remove(name).unwrap_or_default().1);
+                content.sync();
+                (self.copies).insert(name.to_owned(), Directory::new(content, stamp));
+            }
             NodeStep::SetAsideUnused if self.is_mounted(name) => return false,
             NodeStep::SetAside | NodeStep::SetAsideUnused => {
+                // A container keeps the directory that a restore renames, and is about to end.
+                let is_restored = self.restored.contains_key(name);
+                self.mounts.retain(|it| !is_restored || it.volume != name);
                 let copy = self.copies.remove(name);
                 self.aside
                     .extend(copy.map(|it| (name.to_owned(), it.content)));

@@ -3,6 +3,7 @@
 pub mod backup;
 pub mod bundle;
 pub mod containers;
+pub mod off_site;
 pub mod page;
 pub mod plan;
 pub mod problem;

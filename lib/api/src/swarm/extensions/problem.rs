@@ -23,6 +23,10 @@ pub struct Status {
     pub counts: Option<StatusCounts>,
     /// The hostname of the holder of each ingress address. Empty while it has none.
     pub ingress_addresses: BTreeMap<String, String>,
+    /// The start of the last complete off-site backup, as in RFC 3339. Empty before the first, and
+    /// missing while backups are off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
     /// Errors first.
     pub problems: Vec<Problem>,
     /// The reason for which the list is incomplete.
@@ -82,6 +86,13 @@ impl Status {
             ingress_addresses: (found.holders.into_iter())
                 .map(|it| (it.address.to_string(), it.hostname))
                 .collect(),
+            last_backup: (found.last_backup).map(|it| {
+                if it.is_zero() {
+                    String::new()
+                } else {
+                    rfc3339(it)
+                }
+            }),
             problems: found.problems.into_iter().map(problem).collect(),
             warning: Some(found.warning).filter(|it| !it.is_empty()),
         }
@@ -94,6 +105,9 @@ impl Status {
 pub struct Problems {
     /// Without a quorum, that is the only problem in the list.
     pub has_quorum: bool,
+    /// See [`Status::last_backup`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
     /// Errors first.
     pub problems: Vec<Problem>,
     /// The reason for which the list is incomplete.

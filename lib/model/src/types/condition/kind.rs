@@ -44,6 +44,8 @@ kinds! {
         NoFreeNode,
         /// The rollout waits for other services.
         StartOrder,
+        /// The swarm was restored from an off-site backup, and the operator has yet to go on.
+        Recovery,
         /// A volume's data is missing, or on no node that may run the task.
         VolumeUnavailable,
         /// The task waits for the end of another one, which has its volume or the room beside it.

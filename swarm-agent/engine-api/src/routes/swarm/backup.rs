@@ -1,4 +1,5 @@
-//! Backup and restore. Both only copy sealed bytes between the client and the manager.
+//! Backup and restore of the state. They only copy sealed bytes between the manager and the client
+//! or the off-site store.
 
 use axum::{
     body::{Body, Bytes},
@@ -11,12 +12,15 @@ use swarm_api::{
     HttpError,
     swarm::{address, extensions::backup as names},
 };
-use swarm_model::autolock::SecretKey;
+use swarm_model::{autolock::SecretKey, backup_store::BackupStore};
 use tokio::sync::mpsc;
 
 use crate::{
     Api, HostRestore,
-    http::request::{HandlerResult, Query, ok},
+    http::{
+        error::ApiError,
+        request::{HandlerResult, Query, ok},
+    },
     preconditions,
     routes::swarm::cluster::availability,
 };
@@ -56,30 +60,59 @@ pub(crate) async fn restore(
         }
         drop(sender);
     };
-    let (restored, ()) = tokio::join!(
-        restore_cluster(&api, &query, &parts.headers, receiver),
-        sending
-    );
-    restored
+    let restoring = async {
+        let key = async || key(&parts.headers);
+        restore_cluster(&api, host_restore(&api, &query, key).await?, receiver).await
+    };
+    tokio::join!(restoring, sending).0
 }
 
-async fn restore_cluster(
+/// Restores the latest state in the off-site store that the body names.
+pub(crate) async fn recover(State(api): State<Api>, query: Query, file: Bytes) -> HandlerResult {
+    let store = BackupStore::parse(&file)
+        .map_err(|error| HttpError::invalid(format!("cannot use the file: {error}")))?;
+    let (mut chunks, (sender, receiver)) = (None, mpsc::channel(CHUNKS));
+    let fetch = async || {
+        let (fetched, key) = api.swarm.fetch_backup(store).await?;
+        chunks = Some(fetched);
+        Ok(key)
+    };
+    let mut request = host_restore(&api, &query, fetch).await?;
+    request.store_file = Some(file.to_vec().into());
+    let sending = async move {
+        while let Some(chunks) = &mut chunks
+            && let Some(Ok(chunk)) = chunks.next().await
+            && sender.send(chunk).await.is_ok()
+        {}
+    };
+    tokio::join!(restore_cluster(&api, request, receiver), sending).0
+}
+
+/// Checks a request, and then gets the backup's key.
+async fn host_restore(
     api: &Api,
     query: &Query,
-    headers: &HeaderMap,
-    backup: mpsc::Receiver<Bytes>,
-) -> HandlerResult {
+    key: impl AsyncFnOnce() -> Result<SecretKey, HttpError>,
+) -> Result<HostRestore, ApiError> {
     preconditions::check_not_member(&api.swarm.membership().await)?;
     let given = |name: &str| query.get(name).map_or("", String::as_str);
     let addresses = api.swarm.addresses().await?;
     let listen = address::listen_address(given(names::LISTEN_ADDR), &addresses)?;
-    let request = HostRestore {
-        key: key(headers)?,
+    Ok(HostRestore {
         listen,
         advertise: address::advertise_address(given(names::ADVERTISE_ADDR), listen, &addresses)?,
         data_path: address::data_path_address(given(names::DATA_PATH_ADDR), &addresses)?,
         availability: availability(given(names::AVAILABILITY))?,
-    };
+        store_file: None,
+        key: key().await?,
+    })
+}
+
+async fn restore_cluster(
+    api: &Api,
+    request: HostRestore,
+    backup: mpsc::Receiver<Bytes>,
+) -> HandlerResult {
     let node = api.swarm.restore(request, backup).await?;
     api.events.new_manager.notify_one();
     ok(&node)

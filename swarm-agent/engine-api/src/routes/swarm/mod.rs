@@ -13,6 +13,7 @@ mod matrix;
 mod network_test;
 mod node_reports;
 mod nodes;
+mod off_site;
 mod plan;
 pub(super) mod problems;
 mod secrets_configs;
@@ -28,6 +29,7 @@ use swarm_api::{
         extensions::{
             backup::{BACKUP_PATH, RESTORE_PATH},
             containers::PATH as CONTAINERS_PATH,
+            off_site as backups,
             plan::PATH as PLAN_PATH,
             problem::{PATH as PROBLEMS_PATH, STATUS_PATH},
             rebalance,
@@ -84,8 +86,22 @@ pub(super) fn routes() -> Routes {
         .post(&user::renewal_path("{name}"), Admin, Changes(Subject::User), users::renew)
         .post(&user::update_path("{name}"), Admin, Changes(Subject::User), users::update)
         .merge(object_routes())
+        .merge(off_site_routes())
         .merge(file_routes(FileKind::Secret))
         .merge(file_routes(FileKind::Config))
+}
+
+#[rustfmt::skip]
+fn off_site_routes() -> Routes {
+    let of_volume = |action| volume_home::path(&format!("{{name}}/{action}"));
+    Routes::default()
+        .get(backups::PATH, Admin, Reads(Subject::Swarm), off_site::report)
+        .post(backups::RUN_PATH, Admin, Changes(Subject::Swarm), off_site::run)
+        .post(backups::RECOVER_PATH, Admin, Changes(Subject::Swarm), backup::recover)
+        .post(backups::RESUME_PATH, Admin, Changes(Subject::Swarm), off_site::resume)
+        .post(backups::FINISH_PATH, Admin, Changes(Subject::Swarm), off_site::finish)
+        .get(&of_volume("snapshots"), Admin, Reads(Subject::Volume), off_site::snapshots)
+        .post(&of_volume("restore"), Admin, Changes(Subject::Volume), off_site::restore)
 }
 
 #[rustfmt::skip]

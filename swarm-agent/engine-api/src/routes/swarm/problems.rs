@@ -49,6 +49,7 @@ pub(crate) async fn list(
     let status = shown(&api, &caller).await?;
     ok(&Problems {
         has_quorum: status.has_quorum,
+        last_backup: status.last_backup,
         problems: status.problems,
         warning: status.warning,
     })

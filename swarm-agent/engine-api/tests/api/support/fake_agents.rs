@@ -60,6 +60,7 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
         | AgentRequest::ProbeAddress(_)
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)
+        | AgentRequest::Backup(_)
         | AgentRequest::Import(_)
         | AgentRequest::ReadBlob { .. } => {
             return Err(CallFailure::Unsupported);

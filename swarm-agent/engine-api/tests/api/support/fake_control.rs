@@ -550,6 +550,18 @@ impl ControlPlane for FakeControl {
         Ok(Vec::new())
     }
 
+    async fn backup_report(&self) -> Result<swarm_model::requests::BackupReport> {
+        Ok(swarm_model::requests::BackupReport::default())
+    }
+
+    async fn change_backups(&self, change: swarm_model::requests::BackupChange) -> Result<u64> {
+        Err(ControlError::new(Code::NotFound, format!("{change:?}")))
+    }
+
+    async fn snapshots(&self, _volume: &str) -> Result<swarm_model::agent_call::BackupOutcome> {
+        Ok(swarm_model::agent_call::BackupOutcome::default())
+    }
+
     async fn change_volume(
         &self,
         name: &str,

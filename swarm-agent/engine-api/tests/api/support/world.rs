@@ -230,6 +230,7 @@ impl State {
             lock: swarm_model::autolock::ManagerLock::default(),
             removed: swarm_model::types::RemovedNodes::default(),
             holders: Vec::new(),
+            backups: None,
             removed_networks: Vec::new(),
             default_address_pools: Vec::new(),
             subnet_size: 24,

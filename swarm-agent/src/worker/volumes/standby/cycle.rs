@@ -22,9 +22,10 @@ use tracing::info;
 use super::{
     super::{
         Assigned,
+        freeze::check_room,
         pass::{has_converged, pull},
     },
-    check_room, clean_up,
+    clean_up,
     header::Header,
     integrity::{durable_fingerprint, mark_damaged},
 };

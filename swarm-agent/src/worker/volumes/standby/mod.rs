@@ -7,10 +7,10 @@ mod header;
 mod integrity;
 mod source;
 
-use std::{io, sync::Mutex};
+use std::sync::Mutex;
 
 use swarm_agent_core::standby;
-use swarm_agent_executor::{KeyedLock, VolumeDisk};
+use swarm_agent_executor::KeyedLock;
 use swarm_model::{
     types::{CycleFault, Volume},
     volumes::VolumeFact,
@@ -135,11 +135,4 @@ fn clean_up(host: &WorkerContext, name: &str) -> anyhow::Result<()> {
         volumes.disk.clean_up(name, step)?;
     }
     Ok(())
-}
-
-/// See [`standby::check_room`]. Without bytes it checks the reserve.
-fn check_room(disk: &VolumeDisk, bytes: u64, present: u64) -> io::Result<()> {
-    let free = disk.free_bytes().map_err(io::Error::other)?;
-    standby::check_room(bytes, present, free)
-        .map_err(|text| io::Error::new(io::ErrorKind::StorageFull, text))
 }

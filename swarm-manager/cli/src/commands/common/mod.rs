@@ -11,4 +11,5 @@ pub(super) mod prune;
 pub(super) mod resolve;
 pub(super) mod stats;
 pub(super) mod tasks;
+pub(super) mod transfers;
 pub(super) mod wait;

@@ -62,7 +62,7 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
         let text = match app.client.get::<Status>(STATUS_PATH, &[]).await {
             Ok(status) => {
                 is_well = status.problems.is_empty() && status.warning.is_none();
-                printed(&status, format)?
+                printed(&status, format, app.now())?
             }
             Err(error) if error.is_not_found() => {
                 return Err(CliError::refused(
@@ -86,9 +86,9 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
     CliError::exit((!is_well).into())
 }
 
-fn printed(status: &Status, format: &str) -> Result<String, CliError> {
+fn printed(status: &Status, format: &str, now: jiff::Timestamp) -> Result<String, CliError> {
     if format != "json" {
-        return Ok(screen::text(status));
+        return Ok(screen::text(status, now));
     }
     let json = serde_json::to_string(status);
     Ok(json.map_err(|error| CliError::json(STATUS_PATH, error))? + "\n")

@@ -1,13 +1,14 @@
 //! The text of `status`.
 
+use jiff::Timestamp;
 use swarm_api::swarm::extensions::problem::{Problem, Status, StatusCounts};
 
-use crate::format::escape;
+use crate::format::{escape, time};
 
 /// The most problems that are printed.
 const LISTED: usize = 20;
 
-pub(super) fn text(status: &Status) -> String {
+pub(super) fn text(status: &Status, now: Timestamp) -> String {
     let mut lines = vec![format!("Managers:   {}", managers(status))];
     let titles = ["Nodes:", "Services:", "Data path:"];
     let known = status.counts.as_ref().map(counts);
@@ -19,6 +20,13 @@ pub(super) fn text(status: &Status) -> String {
         let holder = if holder.is_empty() { "no node" } else { holder };
         lines.push(format!("Ingress:    {address} is on {holder}"));
     }
+    lines.extend(status.last_backup.as_deref().map(|last| match last {
+        "" => "Backups:    none is complete yet".to_owned(),
+        last => format!(
+            "Backups:    the last one is {} old",
+            time::age(last, now).to_lowercase()
+        ),
+    }));
     let problems = by_cause(&status.problems);
     for same in problems.iter().take(LISTED) {
         lines.push(String::new());
@@ -150,6 +158,7 @@ mod tests {
         };
         let mut status = Status {
             ingress_addresses: [].into(),
+            last_backup: None,
             has_quorum: true,
             managers: vec![manager("a", true), manager("b", false)],
             counts: Some(StatusCounts {
@@ -170,7 +179,9 @@ mod tests {
         };
         let cause = format!("  cause: {}", escape::line("refused\x1b[2J"));
         assert_eq!(
-            text(&status).lines().collect::<Vec<_>>(),
+            text(&status, Timestamp::UNIX_EPOCH)
+                .lines()
+                .collect::<Vec<_>>(),
             [
                 "Managers:   1 of 2 reachable, a leads, missing: b",
                 "Nodes:      2 of 3 ready",
@@ -186,7 +197,7 @@ mod tests {
             ]
         );
         status.problems = vec![Problem::default(); 1000];
-        let long = text(&status);
+        let long = text(&status, Timestamp::UNIX_EPOCH);
         assert!(long.lines().count() < 50, "{long}");
         assert!(long.ends_with("1000 problems. `--format json` lists all.\n"));
     }

@@ -85,7 +85,7 @@ fn narrow<T: TryFrom<u64>>(what: &str, number: u64) -> Result<T, CliError> {
 }
 
 /// When the server cannot choose an address, says which flag names one.
-pub(super) fn with_hint(error: CliError) -> CliError {
+pub(in crate::commands) fn with_hint(error: CliError) -> CliError {
     let text = error.to_string();
     let unsure = text.contains("could not choose an IP address to advertise")
         || text.contains("could not find the system's IP address");

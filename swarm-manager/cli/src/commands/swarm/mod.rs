@@ -1,8 +1,7 @@
 //! `swarm`: creating, joining and leaving a swarm, its tokens and its certificate authority.
 
-mod backup;
 mod ca;
-mod init;
+pub(super) mod init;
 mod join;
 mod token;
 mod unlock;
@@ -75,26 +74,10 @@ pub(super) const COMMANDS: &[Command] = &[
     ),
 ];
 
-pub(super) const BACKUP: Command = leaf(
-    "backup",
-    "Write an encrypted backup of the swarm's state",
-    "[OPTIONS] --output FILE",
-    Arguments::None,
-    (backup::backup_flags, handler!(backup::backup)),
-);
-
-pub(super) const RESTORE: Command = leaf(
-    "restore",
-    "Restore a swarm from a backup, with this node as its manager",
-    "[OPTIONS] FILE",
-    Arguments::Exactly(1),
-    (backup::restore_flags, handler!(backup::restore)),
-);
-
 const AVAILABILITY_HELP: &str = "Availability of the node (\"active\", \"pause\", \"drain\")";
 
 /// The flags of `init` and `join` for this node's addresses and availability.
-fn address_flags() -> Vec<Flag> {
+pub(super) fn address_flags() -> Vec<Flag> {
     vec![
         flag(
             "listen-addr",
@@ -176,7 +159,7 @@ fn spec_flags() -> Vec<Flag> {
 }
 
 /// The availability that was asked for; empty when the flag was not given.
-fn availability(matches: &Matches) -> Result<String, CliError> {
+pub(super) fn availability(matches: &Matches) -> Result<String, CliError> {
     let Some(given) = matches.given_text("availability") else {
         return Ok(String::new());
     };

@@ -9,14 +9,11 @@ use swarm_api::swarm::extensions::volume_home::{
 use swarm_api::swarm::node::Node;
 
 use crate::app::App;
+use crate::commands::transfers::{poll, size};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::table::{Columns, Row, render};
-use crate::format::{human, natural, time};
-
-const POLL: Duration = Duration::from_millis(200);
-/// How many polls in a row may fail, as they do while the managers elect a leader.
-const MAX_FAILED_POLLS: u32 = 150;
+use crate::format::{natural, time};
 
 const COLUMNS: Columns = Columns {
     headers: &[
@@ -49,10 +46,6 @@ pub(super) async fn ls(app: &mut App, matches: &Matches) -> Outcome {
     let (format, quiet) = (matches.text("format"), matches.on("quiet"));
     app.put(&render(&COLUMNS, format, quiet, &rows)?)?;
     found.warnings.iter().try_for_each(|text| app.warn(text))
-}
-
-fn size(bytes: u64) -> String {
-    human::decimal_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
 fn row(volume: &VolumeHome, now: Timestamp) -> Row {
@@ -158,23 +151,16 @@ async fn settled(app: &mut App, mut volume: VolumeHome) -> Result<VolumeHome, Cl
             app.say(format_args!("{}: {line}", volume.name))?;
             shown = Some(line);
         }
-        volume = poll(app, &volume.name).await?;
+        volume = poll(app, &path(&volume.name)).await?;
     }
     Ok(volume)
 }
 
-/// The volume after a short pause.
-async fn poll(app: &App, name: &str) -> Result<VolumeHome, CliError> {
-    let mut failures = 0;
-    loop {
-        tokio::time::sleep(POLL).await;
-        match app.client.get(&path(name), &[]).await {
-            Err(CliError::Daemon { status: 500.., .. }) if failures < MAX_FAILED_POLLS => {
-                failures += 1;
-            }
-            result => return result,
-        }
-    }
+/// Waits until the home has given a restored copy the volume's name.
+pub(super) async fn until_arrived(app: &mut App, name: &str) -> Outcome {
+    let volume = app.client.get(&path(name), &[]).await?;
+    let volume = settled(app, volume).await?;
+    arrived(app, &volume)
 }
 
 pub(super) fn sync_flags() -> Vec<Flag> {
@@ -216,7 +202,7 @@ pub(super) async fn sync(app: &mut App, matches: &Matches) -> Outcome {
                 standby.message
             )));
         }
-        volume = poll(app, name).await?;
+        volume = poll(app, &path(name)).await?;
     }
 }
 

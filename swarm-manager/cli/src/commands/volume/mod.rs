@@ -1,6 +1,7 @@
 //! `volume`: the volumes of this host. `homes` has the commands about those of the swarm.
 
 pub(super) mod homes;
+mod restore;
 
 use serde_json::json;
 use swarm_api::volume::{Volume, VolumeCreate, VolumeList, VolumesPruned};
@@ -65,6 +66,13 @@ pub(super) const COMMANDS: &[Command] = &[
         "[OPTIONS]",
         Arguments::None,
         (prune_flags, handler!(run_prune)),
+    ),
+    leaf(
+        "restore",
+        "Restore a volume from its off-site backup",
+        "[OPTIONS] VOLUME",
+        Arguments::Exactly(1),
+        (restore::flags, handler!(restore::run)),
     ),
     leaf(
         "rm",

@@ -65,6 +65,7 @@ fn replace(
     let before = Some(&current.spec.annotations);
     sizes::object(kind.name(), &spec.annotations, before)?;
     validate::file_spec(kind, &spec)?;
+    validate::backups::check_file(store, kind, &spec)?;
     let mut old = current.clone();
     old.retired = true;
     old.meta.note_new_spec();

@@ -4,7 +4,7 @@ use swarm_model::{
     error::ControlError,
     store::{Object, Store, Transaction},
     time::Timestamp,
-    types::{Condition, ConditionKind, Node, NodeState},
+    types::{BackupPhase, Condition, ConditionKind, Node, NodeState},
 };
 
 use crate::control::{NewNode, add_node};
@@ -32,6 +32,16 @@ pub fn restore(store: &Store, new: NewNode, now: Timestamp) -> Result<Transactio
         node.status.since = now;
         node.status.set_conditions([Condition::new(kind, text)]);
         transaction = transaction.put(Object::Node(node), version);
+    }
+    // This may be a rehearsal, whose runs would prune the snapshots of the swarm that still lives.
+    if let Some(mut cluster) = store.cluster().cloned()
+        && let Some(backups) = &mut cluster.backups
+    {
+        (backups.is_paused, backups.is_requested) = (true, false);
+        (backups.run.phase, backups.run.failures) = (BackupPhase::Idle, 0);
+        backups.restores.clear();
+        let version = cluster.meta.version;
+        transaction = transaction.put(Object::Cluster(cluster), version);
     }
     Ok(transaction)
 }

@@ -1,6 +1,7 @@
 //! Validation of requests, with Docker's error texts. This file has the checks of a spec that need
 //! no other objects.
 
+pub(crate) mod backups;
 mod network_plugins;
 pub(crate) mod ports;
 pub(crate) mod secret_env;

@@ -46,14 +46,18 @@ pub(crate) fn drive(
     uptime: Duration,
 ) {
     let stored = draft.service(id).filter(|service| service.cron.is_some());
-    let Some((stored, settings)) = stored.and_then(|it| Some((it, requests::settings(&it.spec)?)))
+    let Some((stored, mut settings)) =
+        stored.and_then(|it| Some((it, requests::settings(&it.spec)?)))
     else {
         timers.forget_run(id);
         return timers.set_alarm(id, None);
     };
+    let is_recovered = draft.cluster().is_some_and(|it| it.recovery().is_some());
+    settings.suspend |= is_recovered;
     let running = stored.cron.as_ref().and_then(CronStatus::running);
     let progress = running.map(|_| progress(draft, stored));
-    let is_held = stored.start_hold.is_some() && progress != Some(Progress::Active);
+    let is_held =
+        (stored.start_hold.is_some() || is_recovered) && progress != Some(Progress::Active);
     let is_timed_out =
         if let Some(job) = stored.job_status.filter(|_| running.is_some() && !is_held) {
             timers.measure(id, job.iteration, settings.timeout, uptime)

@@ -222,7 +222,9 @@ impl World {
                     disk.copy.get_or_insert_default().stamp = Some(stamp);
                     disk.removed = None;
                 }
-                NodeStep::Install(stamp) | NodeStep::Promote(_, stamp) => {
+                NodeStep::Install(stamp)
+                | NodeStep::Promote(_, stamp)
+                | NodeStep::InstallRestored(stamp) => {
                     disk.copy.get_or_insert_default().stamp = Some(stamp);
                     disk.incoming = None;
                 }

@@ -1,8 +1,9 @@
 //! The service for calls to agents. `relay` connects a caller with an agent, and `images` and
 //! `volumes` make such calls for a node that needs the image of a task, or the data of a move.
 //! `network_test` makes them for probes between the nodes, and `plugins` for the leader's own calls
-//! to plugins, such as those for `secrets`.
+//! to plugins, such as those for `secrets`. `backups` has the leader's jobs of off-site backups.
 
+pub(crate) mod backups;
 mod images;
 mod network_test;
 mod plugins;
@@ -241,10 +242,15 @@ impl Agents for AgentsApi {
     }
 }
 
-/// Refuses the request that only the leader may make. Its caller could read any secret of a plugin.
+/// Refuses the requests that only the leader may make. Their caller could read any secret of a
+/// plugin, or send any volume elsewhere.
 fn check_relayed(request: Option<&wire::AgentRequest>) -> Result<(), Status> {
-    if let Some(agent_request::Kind::Plugin(_)) = request.and_then(|it| it.kind.as_ref()) {
+    let kind = request.and_then(|it| it.kind.as_ref());
+    if let Some(agent_request::Kind::Plugin(_)) = kind {
         return Err(Status::permission_denied("only the leader calls plugins"));
+    }
+    if let Some(agent_request::Kind::Backup(_)) = kind {
+        return Err(Status::permission_denied("only the leader runs backups"));
     }
     Ok(())
 }

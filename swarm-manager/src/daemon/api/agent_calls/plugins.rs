@@ -8,13 +8,11 @@ use swarm_model::agent_call::{
     PluginFault, PluginMethod, ReplyItem,
 };
 use swarm_proto::Wire as _;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::relay::{ACCEPT_TIMEOUT, Accepted, begin, next_part};
+use super::relay::{ACCEPT_TIMEOUT, Accepted, begin_when_connected, next_part};
 use crate::daemon::Running;
 
-/// How often to check whether the agent listens. After an election it needs about a second.
-const LISTEN_POLL: Duration = Duration::from_millis(100);
 /// The agent's own timeout comes first, unless the agent is stuck.
 const REPLY_TIMEOUT: Duration = PLUGIN_TIMEOUT.saturating_add(ACCEPT_TIMEOUT);
 
@@ -36,7 +34,12 @@ pub(crate) async fn call_plugin<Q: Serialize + Sync, R: DeserializeOwned>(
         method,
         body: body.map_err(|error| failed(PluginFault::NotSent, error.to_string()))?,
     };
-    let accepted = timeout(ACCEPT_TIMEOUT, offer(running, call)).await;
+    let (node, request) = (running.node_id(), AgentRequest::Plugin(call));
+    let accepted = timeout(
+        ACCEPT_TIMEOUT,
+        begin_when_connected(running, &node, &request),
+    )
+    .await;
     let accepted = accepted.unwrap_or(Err(CallFailure::NotConnected));
     let accepted = accepted.map_err(|failure| of_agent(PluginFault::NotSent, failure))?;
     let reply = timeout(REPLY_TIMEOUT, read_reply(accepted)).await;
@@ -50,16 +53,6 @@ pub(crate) async fn call_plugin<Q: Serialize + Sync, R: DeserializeOwned>(
             Err(failure)
         }
         Err(failure) => Err(of_agent(PluginFault::Unknown, failure)),
-    }
-}
-
-async fn offer(running: &Running, call: PluginCall) -> Result<Accepted, CallFailure> {
-    let (node, request) = (running.node_id(), AgentRequest::Plugin(call).to_wire());
-    loop {
-        match begin(running, &node, Some(request.clone())).await {
-            Err(CallFailure::NotConnected) => sleep(LISTEN_POLL).await,
-            offered => return offered,
-        }
     }
 }
 

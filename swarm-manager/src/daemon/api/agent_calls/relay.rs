@@ -12,7 +12,7 @@ use std::{
 
 use prost::Message as _;
 use swarm_model::{
-    agent_call::CallFailure,
+    agent_call::{AgentRequest, CallFailure},
     feature_level,
     id::{NodeId, Random as _},
     types::{Node, NodeState},
@@ -23,16 +23,18 @@ use swarm_proto::{
 };
 use tokio::{
     sync::{mpsc, oneshot},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{images::TransferSlots, network_test::NetworkTests};
+use super::{backups::BackupJobs, images::TransferSlots, network_test::NetworkTests};
 use crate::{clock::SystemRandom, daemon::Running};
 
 /// How long an agent may take to accept a call. It does so before it starts the work.
 pub(super) const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often to check whether an agent listens. After an election it needs about a second.
+const LISTEN_POLL: Duration = Duration::from_millis(100);
 /// Number of messages of a call that may wait in each direction.
 pub(super) const CALL_QUEUE: usize = 2;
 
@@ -45,6 +47,7 @@ pub(crate) struct Relay {
     state: Mutex<State>,
     pub(super) transfers: TransferSlots,
     pub(super) tests: NetworkTests,
+    pub(crate) backups: BackupJobs,
 }
 
 #[derive(Debug, Default)]
@@ -104,6 +107,20 @@ pub(super) async fn begin(
 ) -> Result<Accepted, CallFailure> {
     let offered = running.agents.offer(node, request).await;
     offered.unwrap_or_else(|| Err(why_absent(running.raft.store().read().node(node))))
+}
+
+/// Begins a call once the agent listens.
+pub(super) async fn begin_when_connected(
+    running: &Running,
+    node: &NodeId,
+    request: &AgentRequest,
+) -> Result<Accepted, CallFailure> {
+    loop {
+        match begin(running, node, Some(request.to_wire())).await {
+            Err(CallFailure::NotConnected) => sleep(LISTEN_POLL).await,
+            offered => return offered,
+        }
+    }
 }
 
 /// Why the agent of a node does not listen.

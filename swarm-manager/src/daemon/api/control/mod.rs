@@ -2,6 +2,7 @@
 //! wait until everything is applied that was committed before them. Writes are decided by core and
 //! committed. Each kind of object has a module.
 
+mod backups;
 mod bans;
 mod cluster;
 mod events;
@@ -305,6 +306,21 @@ impl Control for ControlApi {
         request: Request<wire::ChangeVolumeRequest>,
     ) -> Reply<wire::Volume> {
         volumes::change(&self.for_author(&request), request.into_inner()).await
+    }
+
+    async fn get_backup_report(&self, _: Request<wire::Empty>) -> Reply<wire::BackupReport> {
+        backups::report(self).await
+    }
+
+    async fn change_backups(
+        &self,
+        request: Request<wire::BackupChange>,
+    ) -> Reply<wire::BackupChanged> {
+        backups::change(&self.for_author(&request), request.into_inner()).await
+    }
+
+    async fn list_snapshots(&self, request: Request<wire::ListJob>) -> Reply<wire::BackupOutcome> {
+        backups::snapshots(self, request.into_inner().volume).await
     }
 
     async fn list_bans(&self, _: Request<wire::Empty>) -> Reply<Items<wire::BanShard>> {

@@ -1,7 +1,9 @@
 //! A host's part in the homes and moves of volumes, as in the agent's `worker/volumes/`. `keeper`
 //! makes the disk follow the records, `containers` admits tasks and lets them write, `transfer` is
-//! the target of a move, and `source` what it reads from. `standby` has the cycles of standby copies.
+//! the target of a move, and `source` what it reads from. `standby` has the cycles of standby copies,
+//! and `backups` the jobs of off-site backups.
 
+pub(crate) mod backups;
 mod containers;
 mod keeper;
 mod source;

@@ -64,7 +64,8 @@ impl Ledger {
                     self.set_aside.extend(owed);
                 }
                 self.chosen.insert(new.name.clone(), new.node.clone());
-                let elsewhere = store.tasks().filter(|task| task.node != new.node);
+                let is_restored = new.restored_at != old.restored_at;
+                let elsewhere = (store.tasks()).filter(|task| task.node != new.node || is_restored);
                 let placed = elsewhere.filter(|task| !task.node.is_empty());
                 let mounting = placed.filter(|task| {
                     let mounts = swarm_model::volumes::mounted(task);

@@ -4,6 +4,7 @@
 //! | module | promise |
 //! |---|---|
 //! | `data` | An acknowledged write is never lost, and no task starts without its data in silence. |
+//! | `backups` | No prune removes a snapshot that the latest saved state names. |
 //! | `standby` | A promoted copy is a state that the volume has had, and no last copy is deleted. |
 //! | `writers` | No directory has two instances of a database. |
 //! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. None is paused while it can complete. |
@@ -13,6 +14,7 @@
 //! | `plans` | A dry run ends, refuses nothing that is accepted, and announces outdated tasks. |
 //! | `named` | When the faults end, the swarm converges or names what it waits for. |
 
+pub(crate) mod backups;
 pub(crate) mod changes;
 pub(crate) mod data;
 pub(crate) mod jobs;
@@ -34,6 +36,7 @@ pub(crate) const RESTORE: &str = "restore";
 /// What the invariants remember.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
+    pub(crate) backups: backups::OffSite,
     pub(crate) data: data::Ledger,
     pub(crate) jobs: jobs::Runs,
     pub(crate) standby: standby::Copies,

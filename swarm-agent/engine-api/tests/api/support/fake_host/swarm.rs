@@ -59,6 +59,13 @@ impl Swarm for FakeHost {
         Ok(stream::iter([Ok(Bytes::from(key.to_human()))]).boxed())
     }
 
+    async fn fetch_backup(
+        &self,
+        _store: swarm_model::backup_store::BackupStore,
+    ) -> Result<(FileStream, SecretKey)> {
+        Err(HttpError::new(502, "the store has no backup yet").into())
+    }
+
     async fn restore(
         &self,
         request: HostRestore,

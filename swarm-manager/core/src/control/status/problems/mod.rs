@@ -1,6 +1,7 @@
 //! What is wrong in the swarm, each with its cause and remedy. The leader computes the list on
 //! request, so that no client has to read all tasks for it.
 
+mod backups;
 mod clocks;
 mod decisions;
 mod duplicates;
@@ -24,7 +25,7 @@ use core::{net::IpAddr, time::Duration};
 use swarm_model::{
     agent_call::NetworkProblem,
     id::NodeId,
-    requests::{Findings, ManagerFinding, SwarmCounts, port_conflicts::name},
+    requests::{BackupActivity, Findings, ManagerFinding, SwarmCounts, port_conflicts::name},
     store::Store,
     time::Timestamp,
     types::{Node, NodeState, Reachability},
@@ -52,6 +53,8 @@ pub struct Observations {
     pub root_expires: Option<Timestamp>,
     /// The end of the last `network test`, and what it has found.
     pub network_test: (Timestamp, Vec<NetworkProblem>),
+    /// The jobs of off-site backups that run.
+    pub backup_jobs: Vec<BackupActivity>,
 }
 
 /// The state of the swarm and all its problems, errors first.
@@ -69,13 +72,20 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     all.extend(nodes::denials(store, &seen.nodes));
     all.extend(ingress_address::problems(store));
     all.extend(networks::problems(store));
+    all.extend(backups::problems(store, &seen.backup_jobs, now));
     all.extend(expiries::problems(store, seen.root_expires, now));
     all.extend(
         store
             .volumes()
+            .filter(|it| !it.awaits_restore)
             .flat_map(|it| volumes::problems(store, it, now)),
     );
-    for service in store.services() {
+    // Until a recovery is resumed, its own problem stands for those of all services.
+    let recovery = store.cluster().and_then(|it| it.recovery());
+    for service in store
+        .services()
+        .filter(|_| recovery.is_none_or(|it| it.is_resumed))
+    {
         all.extend(services::problems(store, service, &ejections, now));
         all.extend(decisions::problems(store, service, now));
         all.extend(members::problem(store, service, now));
@@ -92,6 +102,10 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
             .cluster()
             .map(|it| it.holders.clone())
             .unwrap_or_default(),
+        last_backup: crate::backups::settings(store).map(|_| {
+            let records = crate::backups::records(store.cluster());
+            records.and_then(|it| it.last_success).unwrap_or_default()
+        }),
         ..Findings::default()
     }
 }

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use swarm_model::{
-    requests::VolumeChange,
-    types::{Availability, FileKind, Role, Volume},
+    requests::{BackupChange, VolumeChange},
+    types::{Availability, FileKind, RestoreOrder, Role, Volume},
 };
 
 use super::{
@@ -16,7 +16,7 @@ use crate::{
     cluster::{
         Cluster, Host,
         operator_requests::{Backup, Edit},
-        requests::{OPERATOR, Request},
+        requests::{OFF_SITE, OPERATOR, Request},
         scheduling_requests::SchedulingRequest,
     },
     env::{lock, sleep},
@@ -44,6 +44,9 @@ enum Command {
     Adopt,
     SyncStandby,
     PromoteStandby,
+    /// Turns off-site backups on, or requests a run.
+    BackUp,
+    RestoreVolume,
     RotateSecret,
     Release,
     ChangeEnvironment,
@@ -54,7 +57,7 @@ enum Command {
     DeployOrdinary,
 }
 
-const COMMANDS: [Command; 19] = [
+const COMMANDS: [Command; 21] = [
     Command::Deploy,
     Command::DeployBadImage,
     Command::RollBack,
@@ -67,6 +70,8 @@ const COMMANDS: [Command; 19] = [
     Command::Adopt,
     Command::SyncStandby,
     Command::PromoteStandby,
+    Command::BackUp,
+    Command::RestoreVolume,
     Command::RotateSecret,
     Command::Release,
     Command::ChangeEnvironment,
@@ -178,6 +183,7 @@ impl Operator {
             Command::Move | Command::Adopt | Command::SyncStandby | Command::PromoteStandby => {
                 return Vec::from_iter(self.change_volume(command, host));
             }
+            Command::BackUp | Command::RestoreVolume => self.off_site(command),
             Command::RotateSecret => {
                 let data = format!("content {number}.").into_bytes().into();
                 SchedulingRequest::RotateFile(FileKind::Secret, SECRET, data).into()
@@ -198,6 +204,39 @@ impl Operator {
             Command::Restore => Request::Restore(self.backup.clone()),
         };
         vec![request]
+    }
+
+    /// A restore needs a snapshot, so the command is a run until there is one.
+    fn off_site(&self, command: Command) -> Request {
+        let history = lock(&self.cluster.history.inner);
+        if history
+            .store
+            .file_by_name(FileKind::Secret, OFF_SITE)
+            .is_none()
+        {
+            return Request::TurnOnBackups;
+        }
+        let saved: Vec<&Volume> = history
+            .store
+            .volumes()
+            .filter(|it| it.snapshot().is_some())
+            .collect();
+        let env = &self.cluster.env;
+        Request::ChangeBackups(
+            match env
+                .pick(&saved)
+                .filter(|_| command == Command::RestoreVolume)
+            {
+                Some(volume) => BackupChange::Restore(RestoreOrder {
+                    volume: volume.name.clone(),
+                    is_forced: true,
+                    ..RestoreOrder::default()
+                }),
+                None => BackupChange::Run {
+                    is_forced: env.chance(500),
+                },
+            },
+        )
     }
 
     fn deploy_ordinary(&mut self) -> Vec<Request> {

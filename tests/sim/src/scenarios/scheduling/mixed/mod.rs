@@ -42,6 +42,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     spawn(volumes::run(Arc::clone(cluster), check_disks));
     spawn(watch_jobs(Arc::clone(cluster)));
     spawn(ingress::run(Arc::clone(cluster)));
+    spawn(volumes::backups::run(Arc::clone(cluster)));
     for host in &cluster.hosts {
         spawn(volumes::standby::run(Arc::clone(cluster), host.id));
     }
@@ -116,6 +117,7 @@ fn check_disks(
     } = &mut history.scheduling;
     let mut count = |case| *exercised.entry(case).or_default() += 1;
     writers::check(disks)?;
+    promises.backups.check(&history.store, &mut count)?;
     promises
         .standby
         .check(&history.volume_writes, disks, &mut count)?;

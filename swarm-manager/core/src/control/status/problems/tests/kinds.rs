@@ -12,9 +12,9 @@ use swarm_model::{
         VolumeCopies, WithoutData,
     },
     types::{
-        AddressHolder, Attachment, Condition, ConditionKind, ContainerStatus, Denial, Endpoint,
-        FileKind, FileReference, FullDisk, HostFindings, OtherCopy, PathFault, RestartCondition,
-        RestartPolicy, StoredFile, User, UserSpec,
+        AddressHolder, Attachment, Backups, Condition, ConditionKind, ContainerStatus, Denial,
+        Endpoint, FileKind, FileReference, FullDisk, HostFindings, OtherCopy, PathFault, Recovery,
+        RestartCondition, RestartPolicy, StoredFile, User, UserSpec,
     },
 };
 
@@ -39,6 +39,7 @@ struct World {
     secret: StoredFile,
     user: User,
     holders: Vec<AddressHolder>,
+    backups: Backups,
 }
 
 fn network() -> swarm_model::types::Network {
@@ -83,6 +84,7 @@ impl World {
             tasks: vec![started(5)],
             job,
             holders: Vec::new(),
+            backups: Backups::default(),
             members: Vec::new(),
             volume: Volume {
                 name: "data".into(),
@@ -136,6 +138,7 @@ impl World {
             Object::Network(network()),
             Object::Cluster(swarm_model::types::Cluster {
                 holders: self.holders,
+                backups: Some(self.backups.into()),
                 feature_level: swarm_model::feature_level::VOLUMES,
                 ..Default::default()
             }),
@@ -150,6 +153,15 @@ impl World {
 
     fn reported(&mut self, node: usize) -> &mut HostFindings {
         &mut self.seen.nodes[node].description.as_mut().unwrap().findings
+    }
+
+    fn upload(&mut self, warning: &str) {
+        let mut activity = BackupActivity {
+            node: "n1".into(),
+            ..Default::default()
+        };
+        activity.progress.warning = warning.into();
+        self.seen.backup_jobs = vec![activity];
     }
 
     fn place_members(&mut self, nodes: [&str; 2]) {
@@ -361,6 +373,10 @@ const OF_NODES: &[Row] = &[
         |it| it.volume.other_copies.clear()),
     (ProblemKind::Standby, "data: its standby copy on n2 is 16m40s old: two cycles were missed",
         |it| it.copy_at(0), |it| it.copy_at(NOW - 500)),
+    (ProblemKind::Backup, "a backup makes no progress on n1: no reply",
+        |it| it.upload("no reply"), |it| it.upload("")),
+    (ProblemKind::Restore, "it was restored from a backup, and no task runs yet",
+        |it| it.backups.recovery = Some(Recovery::default()), |it| it.backups.recovery = None),
     (ProblemKind::SubnetOverlap, "the network back overlaps a network of the hosts: the subnet 10.8.1.0/24 overlaps 10.8.0.0/16 of n2",
         |it| it.reported(1).routes = vec!["10.8.0.0/16".parse().unwrap()],
         |it| it.reported(1).routes[0].prefix_len = 24),

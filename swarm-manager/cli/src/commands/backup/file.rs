@@ -1,4 +1,4 @@
-//! `backup` and `restore`. The manager seals and opens the backup; these commands only copy it.
+//! `backup` and `restore` with a file of the state. The manager seals and opens the backup; these commands only copy it.
 
 use std::fs::{self, File};
 
@@ -8,11 +8,11 @@ use swarm_api::swarm::node::Node;
 use swarm_model::autolock::SecretKey;
 use swarm_model::requests::REJOIN_GRACE;
 
-use super::{address_flags, availability, init::with_hint};
 use crate::BINARY;
 use crate::app::App;
 use crate::commands::files::{self, STANDARD, of_file};
 use crate::commands::prompt::read_key;
+use crate::commands::swarm::{availability, init::with_hint};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::values::input::{self, MAX_TEXT};
@@ -31,13 +31,6 @@ pub(super) fn backup_flags() -> Vec<Flag> {
             "Encrypt with the key in this file instead of a new one",
         ),
     ]
-}
-
-pub(super) fn restore_flags() -> Vec<Flag> {
-    let mut flags = address_flags();
-    let help = "Read the backup's key from this file instead of asking for it";
-    flags.push(flag("key-file", Kind::Text, help));
-    flags
 }
 
 pub(super) async fn backup(app: &mut App, matches: &Matches) -> Outcome {
@@ -90,27 +83,43 @@ pub(super) async fn restore(app: &mut App, matches: &Matches) -> Outcome {
         Some(key_file) => key_in(key_file)?,
         None => parse_key(&read_key(app, "Enter backup key: ")?, "the input")?,
     };
-    let (key, availability) = (key.to_human(), availability(matches)?);
+    let key = key.to_human();
+    let headers = [(names::KEY_HEADER, key.as_str())];
+    let node = upload(app, matches, (names::RESTORE_PATH, &headers), file).await?;
+    print_next_steps(app, &node).await
+}
+
+/// Has the agent restore a swarm, and returns the new node.
+pub(super) async fn upload(
+    app: &mut App,
+    matches: &Matches,
+    (path, headers): (&str, &[(&str, &str)]),
+    body: Box<dyn std::io::Read + Send>,
+) -> Result<String, CliError> {
+    let availability = availability(matches)?;
     let query = [
         (names::LISTEN_ADDR, matches.text("listen-addr")),
         (names::ADVERTISE_ADDR, matches.text("advertise-addr")),
         (names::DATA_PATH_ADDR, matches.text("data-path-addr")),
         (names::AVAILABILITY, availability.as_str()),
     ];
-    let headers = [(names::KEY_HEADER, key.as_str())];
-    let restored = (app.client).upload(names::RESTORE_PATH, &query, file, &headers);
-    let node: String = restored.await.map_err(with_hint)?;
+    let node: String = (app.client.upload(path, &query, body, headers).await).map_err(with_hint)?;
     app.say(format_args!(
         "Swarm restored: current node ({node}) is now its only manager.\n"
     ))?;
-    print_next_steps(app, &node).await
+    Ok(node)
 }
 
-async fn print_next_steps(app: &mut App, node: &str) -> Outcome {
+/// The address of a manager, and the token for workers.
+pub(super) async fn join_arguments(app: &App, node: &str) -> Result<(String, String), CliError> {
     let node: Node = app.client.get(&format!("/nodes/{node}"), &[]).await?;
     let swarm: Swarm = app.client.get("/swarm", &[]).await?;
     let addr = node.manager_status.map(|status| status.addr);
-    let (addr, token) = (addr.unwrap_or_default(), swarm.join_tokens.worker);
+    Ok((addr.unwrap_or_default(), swarm.join_tokens.worker))
+}
+
+async fn print_next_steps(app: &mut App, node: &str) -> Outcome {
+    let (addr, token) = join_arguments(app, node).await?;
     let minutes = REJOIN_GRACE.as_secs() / 60;
     app.say(format_args!(
         "Workers reconnect by themselves if a manager had the address {addr} before.\n\
@@ -119,6 +128,11 @@ async fn print_next_steps(app: &mut App, node: &str) -> Outcome {
          A worker that is back within {minutes} minutes keeps its tasks. The former managers are\n\
          listed as workers that are down; remove them with '{BINARY} node rm'."
     ))?;
+    note_autolock(app).await
+}
+
+pub(super) async fn note_autolock(app: &mut App) -> Outcome {
+    let swarm: Swarm = app.client.get("/swarm", &[]).await?;
     if swarm.info.spec.encryption_config.auto_lock_managers {
         app.say(format_args!(
             "\nAutolock is on, with the unlock key from the time of the backup. Run\n\

@@ -1,0 +1,123 @@
+use alloc::{string::ToString as _, vec};
+
+use super::*;
+
+const HOUR: u64 = 3_600_000_000_000;
+/// Monday, 2027-01-04, 00:00 UTC.
+const MONDAY: u64 = 1_799_020_800_000_000_000;
+
+/// Snapshots that were made so many hours before [`MONDAY`], with that number as their identifier.
+fn listing(volume: &str, group: &[&str], ages: &[u64]) -> (String, Vec<Snapshot>) {
+    let snapshot = |age: &u64| Snapshot {
+        id: age.to_string(),
+        volume: volume.into(),
+        run: MONDAY - age,
+        time: Timestamp(MONDAY - age * HOUR),
+        group: group.iter().map(|it| (*it).into()).collect(),
+        ..Snapshot::default()
+    };
+    (volume.into(), ages.iter().map(snapshot).collect())
+}
+
+fn days(days: u32) -> Retention {
+    Retention {
+        days,
+        ..Retention::default()
+    }
+}
+
+#[test]
+fn a_local_copy_leaves_15_percent_of_the_disk_free() {
+    const GIB: u64 = 1 << 30;
+    assert_eq!(check_room(35 * GIB, 50 * GIB, 50 * GIB), Ok(()));
+    let refusal = check_room(36 * GIB, 50 * GIB, 50 * GIB).unwrap_err();
+    assert!(refusal.ends_with("free 1024 MiB there"), "{refusal}");
+    check_room(0, 86 * GIB, 14 * GIB).unwrap_err();
+}
+
+#[test]
+fn the_last_snapshot_of_each_kept_period_stays_and_so_do_young_and_protected_ones() {
+    let ages = [1, 2, 25, 26, 49, 73, 24 * 7, 24 * 7 + 1, 24 * 8, 24 * 400];
+    let all = Listings::from([listing("a", &["a"], &ages)]);
+    let weekly = Retention {
+        weeks: 2,
+        ..days(2)
+    };
+    let yearly = Retention {
+        years: 9,
+        ..days(0)
+    };
+    for (keep, protected, later, expected) in [
+        (weekly, &[][..], 0, "26 49 73 168 192 9600"),
+        (weekly, &["49".into()], 0, "26 73 168 192 9600"),
+        (yearly, &[], 0, "25 26 49 168 169 192"),
+        // Only periods with a snapshot count.
+        (days(4), &[], 24 * 900, "2 26 168 169 192 9600"),
+    ] {
+        let old = expired(
+            "a",
+            &all,
+            (keep, protected),
+            Timestamp(MONDAY + later * HOUR),
+        );
+        assert_eq!(old.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_snapshot_of_half_a_group_displaces_no_whole_one_and_is_not_restored_in_place() {
+    let group = ["a", "b"];
+    let all = Listings::from([
+        listing("a", &group, &[30, 40, 60]),
+        listing("b", &group, &[40, 60]),
+    ]);
+    assert_eq!(
+        expired("a", &all, (days(1), &[]), Timestamp(MONDAY)),
+        ["60"]
+    );
+    let found = |at: Option<u64>, new_name: &str, all: &Listings| {
+        let request = RestoreOrder {
+            volume: "a".into(),
+            at: at.map(|age| Timestamp(MONDAY - age * HOUR)),
+            new_name: new_name.into(),
+            is_forced: true,
+        };
+        match search(&request, all) {
+            Search::Found(all) => all.iter().map(|it| it.volume.clone() + &it.id).collect(),
+            Search::List(text) | Search::Failed(text) => vec![text],
+        }
+    };
+    assert_eq!(found(None, "", &all), ["a40", "b40"]);
+    assert_eq!(found(Some(41), "", &all), ["a60", "b60"]);
+    assert_eq!(found(None, "new", &all), ["a30"]);
+    assert!(found(Some(61), "", &all)[0].starts_with("the oldest snapshot of volume a is from"));
+    let mut forged = Listings::from([listing("a", &group, &[40])]);
+    assert_eq!(found(None, "", &forged), ["b"]);
+    forged.extend([listing("b", &["b"], &[40])]);
+    assert!(found(None, "", &forged)[0].contains("is complete for its group"));
+}
+
+#[test]
+fn a_slow_upload_counts_as_work_and_an_idle_process_does_not() {
+    let idle_after_ten_minutes = |bytes_per_second: u64, cpu_percent: u32| {
+        let mut watchdog = Watchdog::default();
+        let observe = |seconds| {
+            let elapsed = Duration::from_secs(seconds);
+            let (read_bytes, cpu) = (seconds * bytes_per_second, elapsed * cpu_percent / 100);
+            watchdog.observe(
+                Work {
+                    done_bytes: 0,
+                    read_bytes,
+                    cpu,
+                },
+                elapsed,
+            )[0]
+            .as_secs()
+        };
+        (0..=600).map(observe).max().unwrap()
+    };
+    // 64 kbit/s, and a prune that computes with a fifth of a CPU.
+    assert!(idle_after_ten_minutes(8000, 0) < 10);
+    assert!(idle_after_ten_minutes(0, 20) < 30);
+    assert!(idle_after_ten_minutes(100, 1) > 300);
+}

@@ -1,0 +1,77 @@
+//! The job that reads stored data back, and removes old snapshots.
+
+use swarm_agent_core::backups::{Listings, expired};
+use swarm_executor_base::sys::time::now;
+use swarm_model::{
+    agent_call::{BackupOutcome, PruneTarget, Pruned},
+    labels::backup::Retention,
+    types::Repository,
+};
+
+use super::Job;
+
+/// The key of a repository among the listings.
+fn key(target: &PruneTarget) -> &str {
+    match &target.repository {
+        Repository::Volume(name) => name,
+        Repository::State | Repository::Images => "",
+    }
+}
+
+impl Job<'_> {
+    pub(super) fn prune(
+        &self,
+        targets: &[PruneTarget],
+        keep: Option<Retention>,
+    ) -> anyhow::Result<BackupOutcome> {
+        let mut all = Listings::new();
+        for target in targets {
+            self.begin(format!("checking {}", target.repository), 0);
+            all.insert(
+                key(target).to_owned(),
+                self.restic.open(target.repository.clone()).list()?,
+            );
+        }
+        let one = |target| {
+            self.prune_one(target, &all, keep)
+                .unwrap_or_else(|error| Pruned {
+                    error: format!("{error:#}"),
+                    ..Pruned::default()
+                })
+        };
+        Ok(BackupOutcome {
+            pruned: targets.iter().map(one).collect(),
+            ..BackupOutcome::default()
+        })
+    }
+
+    /// Removes nothing from a repository that is damaged, or lacks its latest snapshot.
+    fn prune_one(
+        &self,
+        target: &PruneTarget,
+        all: &Listings,
+        keep: Option<Retention>,
+    ) -> anyhow::Result<Pruned> {
+        let repository = self.restic.open(target.repository.clone());
+        if target.part != 0 {
+            self.begin(format!("checking {}", target.repository), 0);
+            repository.read_back(target.part)?;
+        }
+        let mut own: Vec<_> = all.get(key(target)).into_iter().flatten().collect();
+        let mut missing = target.protected.clone();
+        missing.retain(|id| own.iter().all(|it| it.id != *id));
+        let keep = keep.filter(|_| missing.is_empty());
+        let old = keep.map(|it| expired(key(target), all, (it, &target.protected), now()));
+        if let Some(old) = old.filter(|it| !it.is_empty()) {
+            self.begin(format!("pruning {}", target.repository), 0);
+            repository.forget(&old)?;
+            own.retain(|it| !old.contains(&it.id));
+        }
+        Ok(Pruned {
+            error: String::new(),
+            missing,
+            count: own.len() as u64,
+            oldest: own.iter().map(|it| it.time).min().unwrap_or_default(),
+        })
+    }
+}

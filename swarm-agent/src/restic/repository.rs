@@ -1,0 +1,226 @@
+//! restic's commands for one repository. Our snapshots have one host name, so that they do not depend
+//! on a node, and tags with the fields of a [`Snapshot`]. Those without the tag `run` are not ours.
+
+use std::{ffi::OsStr, path::Path, time::Duration};
+
+use anyhow::Context as _;
+use serde::Deserialize;
+use swarm_api::json::rfc3339;
+use swarm_model::{
+    agent_call::CHECK_PARTS,
+    time::Timestamp,
+    types::{Repository, Snapshot},
+};
+
+use super::{Restic, ResticError, process::Invocation};
+
+/// The time without any work that ends a short command.
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// The same for a transfer, which may have run for hours and should survive a short outage.
+const TRANSFER_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// A repository with a password.
+#[derive(Debug)]
+pub(crate) struct Opened<'r> {
+    restic: &'r Restic,
+    repository: Repository,
+    password: &'r str,
+}
+
+#[derive(Deserialize)]
+struct Listed {
+    id: String,
+    #[serde(default)]
+    tags: Vec<String>,
+}
+
+impl Listed {
+    fn tags<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> {
+        (self.tags.iter()).filter_map(move |it| it.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        self.tags(name).next()?.parse().ok()
+    }
+}
+
+impl Restic {
+    /// A repository with the operator's password.
+    pub(crate) fn open(&self, repository: Repository) -> Opened<'_> {
+        self.open_with(repository, &self.store.password)
+    }
+
+    pub(crate) fn open_with<'r>(&'r self, repository: Repository, password: &'r str) -> Opened<'r> {
+        Opened {
+            restic: self,
+            repository,
+            password,
+        }
+    }
+}
+
+impl Opened<'_> {
+    /// Runs a command. After a stale lock it runs once more.
+    fn run_in(
+        &self,
+        directory: &Path,
+        arguments: &[&str],
+        (input, timeout): (&str, Duration),
+    ) -> Result<Vec<u8>, ResticError> {
+        let arguments: Vec<&OsStr> = arguments.iter().map(OsStr::new).collect();
+        let invocation = Invocation {
+            repository: &self.repository,
+            password: self.password,
+            arguments: &arguments,
+            directory,
+            input,
+            timeout,
+        };
+        match self.restic.run(invocation) {
+            Err(ResticError::Locked(..)) => {
+                let arguments = &[OsStr::new("unlock")];
+                self.restic.run(Invocation {
+                    arguments,
+                    ..invocation
+                })?;
+                self.restic.run(invocation)
+            }
+            result => result,
+        }
+    }
+
+    fn run(&self, arguments: &[&str], timeout: Duration) -> Result<Vec<u8>, ResticError> {
+        self.run_in(Path::new("/"), arguments, ("", timeout))
+    }
+
+    /// Runs `command`, after creating the repository if that is missing. The creation comes first,
+    /// because it also makes the bucket, whose lack restic takes for a passing fault.
+    pub(crate) fn creating<T>(
+        &self,
+        command: impl FnOnce() -> Result<T, ResticError>,
+    ) -> Result<T, ResticError> {
+        let refusal = match self.run(&["init"], TIMEOUT) {
+            Err(refusal @ ResticError::Failed(..)) => Some(refusal),
+            created => created.map(|_| None)?,
+        };
+        match (command(), refusal) {
+            (Err(ResticError::NoRepository(_)), Some(refusal)) => Err(refusal),
+            (result, _) => result,
+        }
+    }
+
+    /// Makes the repository take another password too.
+    pub(crate) fn add_key(&self, key: &str) -> Result<(), ResticError> {
+        let with_key = self.restic.open_with(self.repository.clone(), key);
+        match with_key.run(&["cat", "config", "--no-lock"], TIMEOUT) {
+            // restic 0.17.0 has no exit code for a wrong password.
+            Err(ResticError::WrongPassword(_) | ResticError::Failed(..)) => {}
+            opened => return opened.map(drop),
+        }
+        let add = ["key", "add", "--host", "swarm", "--user", "home"];
+        self.run_in(Path::new("/"), &add, (key, TIMEOUT)).map(drop)
+    }
+
+    /// Our snapshots, the oldest first, each with the swarm that has made it if that is known.
+    pub(crate) fn list_with_swarms(&self) -> Result<Vec<(Snapshot, String)>, ResticError> {
+        let json = self.run(&["snapshots", "--json", "--no-lock"], TIMEOUT)?;
+        let listed: Vec<Listed> = serde_json::from_slice(&json).map_err(std::io::Error::from)?;
+        let volume = match &self.repository {
+            Repository::Volume(name) => name.as_str(),
+            Repository::State | Repository::Images => "",
+        };
+        let read = |it: &Listed| {
+            let mut group: Vec<String> = it.tags("group").map(str::to_owned).collect();
+            group.sort();
+            let snapshot = Snapshot {
+                id: it.id.clone(),
+                volume: volume.to_owned(),
+                run: it.number("run")?,
+                time: Timestamp(it.number("time")?),
+                group,
+                space: it.number("space").unwrap_or_default(),
+                bytes: it.number("bytes").unwrap_or_default(),
+                files: it.number("files").unwrap_or_default(),
+            };
+            Some((
+                snapshot,
+                it.tags("swarm").next().unwrap_or_default().to_owned(),
+            ))
+        };
+        let mut all: Vec<_> = listed.iter().filter_map(read).collect();
+        all.sort_by_key(|it| it.0.run);
+        Ok(all)
+    }
+
+    /// Our snapshots, the oldest first.
+    pub(crate) fn list(&self) -> Result<Vec<Snapshot>, ResticError> {
+        Ok(self
+            .list_with_swarms()?
+            .into_iter()
+            .map(|it| it.0)
+            .collect())
+    }
+
+    /// Uploads some entries of a directory, and returns `snapshot` with its identifier.
+    pub(crate) fn upload(
+        &self,
+        (directory, entries): (&Path, &[&str]),
+        snapshot: Snapshot,
+        further_tags: &[String],
+    ) -> anyhow::Result<Snapshot> {
+        #[derive(Deserialize)]
+        struct Summary {
+            snapshot_id: String,
+        }
+        let numbers = [
+            ("run", snapshot.run),
+            ("time", snapshot.time.0),
+            ("space", snapshot.space),
+            ("bytes", snapshot.bytes),
+            ("files", snapshot.files),
+        ];
+        let mut tags = Vec::from(numbers.map(|(name, number)| format!("{name}={number}")));
+        tags.extend(snapshot.group.iter().map(|it| format!("group={it}")));
+        tags.extend_from_slice(further_tags);
+        let time = rfc3339(snapshot.time).replace('T', " ");
+        let mut arguments = vec!["backup", "--json", "--cleanup-cache", "--no-scan"];
+        arguments.extend(["--host", "swarm", "--group-by", "host"]);
+        arguments.extend(["--time", time.get(..19).unwrap_or(&time)]);
+        arguments.extend(tags.iter().flat_map(|it| ["--tag", it]));
+        arguments.extend(entries);
+        let json = self.run_in(directory, &arguments, ("", TRANSFER_TIMEOUT))?;
+        let summary: Summary =
+            serde_json::from_slice(&json).context("restic has named no snapshot")?;
+        let id = summary.snapshot_id;
+        Ok(Snapshot { id, ..snapshot })
+    }
+
+    /// Writes a snapshot into an empty directory. It takes no lock, and so needs no right to write.
+    pub(crate) fn download(&self, id: &str, directory: &Path) -> Result<(), ResticError> {
+        let arguments = [
+            "restore",
+            "--json",
+            "--no-lock",
+            "--sparse",
+            "--target",
+            ".",
+            "--",
+            id,
+        ];
+        self.run_in(directory, &arguments, ("", TRANSFER_TIMEOUT))
+            .map(drop)
+    }
+
+    /// Checks the repository's structure, and reads one of its parts.
+    pub(crate) fn read_back(&self, part: u32) -> Result<(), ResticError> {
+        let subset = format!("--read-data-subset={part}/{CHECK_PARTS}");
+        self.run(&["check", &subset], TRANSFER_TIMEOUT).map(drop)
+    }
+
+    /// Removes snapshots, and the data that only they have.
+    pub(crate) fn forget(&self, ids: &[String]) -> Result<(), ResticError> {
+        let mut arguments = vec!["forget", "--prune", "--"];
+        arguments.extend(ids.iter().map(String::as_str));
+        self.run(&arguments, TRANSFER_TIMEOUT).map(drop)
+    }
+}

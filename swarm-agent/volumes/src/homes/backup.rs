@@ -1,0 +1,177 @@
+//! The files of off-site backups: the local copies that are uploaded, and the fetched snapshots.
+//!
+//! A snapshot of a volume has the directory `_data` and the file `labels.json`. Later releases and
+//! plain restic have to read it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use swarm_executor_base::Error;
+use swarm_executor_base::sys::random::random_hex;
+use swarm_executor_base::sys::time;
+
+use super::{VolumeDisk, read, rename, standby::make_private, write};
+use crate::{Record, STAGING_PREFIX, discard};
+
+pub(super) const COPIES: &str = ".backup";
+pub(super) const RESTORED: &str = ".restored";
+pub(super) const MARK: &str = "restore.json";
+const LABELS: &str = "labels.json";
+const MAX_LABEL_BYTES: u64 = 1 << 20;
+/// The age at which a fetched snapshot counts as abandoned. Its commit follows within seconds.
+const ABANDONED: Duration = Duration::from_hours(24);
+
+/// A private directory on the volumes' disk. It is removed when dropped, or by the next agent.
+#[derive(Debug)]
+pub struct Staging(PathBuf);
+
+impl Staging {
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        if let Err(error) = discard(&self.0) {
+            tracing::warn!(%error, "cannot remove a temporary directory; the next start tries again");
+        }
+    }
+}
+
+impl VolumeDisk {
+    /// The entries of a local copy that a snapshot has.
+    pub const SNAPSHOT_ENTRIES: [&str; 2] = ["_data", LABELS];
+
+    /// Makes a [`Staging`].
+    pub fn temporary(&self) -> Result<Staging, Error> {
+        let path = self
+            .0
+            .root
+            .join(format!("{STAGING_PREFIX}{}", random_hex()?));
+        make_private(&path).map(|()| Staging(path))
+    }
+
+    /// The directory of a volume's local copy, which is made if it is new.
+    pub fn local_copy(&self, name: &str) -> Result<PathBuf, Error> {
+        let path = self.path(COPIES, name)?;
+        make_private(&path).map(|()| path)
+    }
+
+    /// Gives the local copy the labels of its volume.
+    pub fn label_local_copy(
+        &self,
+        name: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        write(&self.path(COPIES, name)?.join(LABELS), labels)
+    }
+
+    /// Takes the local copy away, if there is one. Dropping the result deletes it.
+    pub fn take_local_copy(&self, name: &str) -> Result<Option<Staging>, Error> {
+        let path = self.path(COPIES, name)?;
+        path.exists()
+            .then(|| self.hide(&path).map(Staging))
+            .transpose()
+    }
+
+    /// Deletes all local copies, for a node that leaves its swarm.
+    pub fn forget_local_copies(&self) -> Result<(), Error> {
+        let all = self.0.root.join(COPIES);
+        if all.exists() {
+            discard(&self.hide(&all)?)?;
+        }
+        Ok(())
+    }
+
+    /// The number of the restore that has fetched a whole snapshot for a name.
+    pub fn restored(&self, name: &str) -> Result<Option<u64>, Error> {
+        read(&self.path(RESTORED, name)?.join(MARK))
+    }
+
+    /// Keeps a snapshot that restic has written into `fetched` for the commit of its restore. Another
+    /// node has made it, so only a real directory and plain labels are taken from it.
+    pub fn keep_restored(&self, name: &str, number: u64, fetched: &Staging) -> Result<(), Error> {
+        let (data, ready) = (fetched.0.join("_data"), self.temporary()?);
+        let labels = labels(&fetched.0).map_err(Error::file("read the snapshot in", &fetched.0))?;
+        rename(&data, &ready.0.join("_data"))?;
+        let record = Record {
+            labels,
+            options: BTreeMap::new(),
+            created_at: time::now(),
+        };
+        record.write(&ready.0)?;
+        let synced = File::open(&ready.0).and_then(|it| Ok(rustix::fs::syncfs(it)?));
+        synced.map_err(Error::file("sync", &ready.0))?;
+        write(&ready.0.join(MARK), &number)?;
+        let path = self.path(RESTORED, name)?;
+        make_private(&self.0.root.join(RESTORED))?;
+        if path.exists() {
+            discard(&self.hide(&path)?)?;
+        }
+        rename(&ready.0, &path)
+    }
+
+    /// Deletes the fetched snapshots that were never committed. The store still has them.
+    pub fn forget_abandoned_restores(&self) -> Result<(), Error> {
+        let entries = fs::read_dir(self.0.root.join(RESTORED))
+            .into_iter()
+            .flatten();
+        for path in entries.flatten().map(|it| it.path()) {
+            if time::now().since(time::modified(&path)) > ABANDONED {
+                discard(&self.hide(&path)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn labels(fetched: &Path) -> io::Result<BTreeMap<String, String>> {
+    let kind = |name| fs::symlink_metadata(fetched.join(name)).map(|it| it.file_type());
+    if !kind("_data")?.is_dir() || !kind(LABELS)?.is_file() {
+        return Err(io::Error::other("it is not a snapshot of a volume"));
+    }
+    let file = File::open(fetched.join(LABELS))?;
+    Ok(serde_json::from_reader(io::BufReader::new(
+        file.take(MAX_LABEL_BYTES),
+    ))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use swarm_agent_core::volumes::{NodeStep, Stamp};
+
+    use super::*;
+    use crate::VolumeStore;
+
+    #[test]
+    fn a_fetched_snapshot_becomes_a_volume_only_if_its_data_is_a_directory() {
+        let state = tempfile::tempdir().unwrap();
+        VolumeStore::open(state.path()).unwrap();
+        let disk = VolumeDisk::new(state.path());
+        let fetched = disk.temporary().unwrap();
+        fs::write(fetched.path().join(LABELS), r#"{"tier":"db"}"#).unwrap();
+        let data = fetched.path().join("_data");
+        symlink(state.path(), &data).unwrap();
+        disk.keep_restored("data", 7, &fetched).unwrap_err();
+        assert_eq!(disk.restored("data").unwrap(), None);
+
+        fs::remove_file(&data).unwrap();
+        fs::create_dir(&data).unwrap();
+        fs::write(data.join("file"), "row").unwrap();
+        disk.keep_restored("data", 7, &fetched).unwrap();
+        disk.forget_abandoned_restores().unwrap();
+        assert_eq!(disk.read("data").unwrap().restored, Some(7));
+        let install = NodeStep::InstallRestored(Stamp::default());
+        assert!(disk.apply("data", &install).unwrap());
+        let volume = disk.volume("data").unwrap().unwrap();
+        assert_eq!(fs::read(volume.mountpoint.join("file")).unwrap(), b"row");
+        assert_eq!(volume.labels["tier"], "db");
+        assert_eq!(disk.restored("data").unwrap(), None);
+    }
+}

@@ -1,0 +1,81 @@
+//! `volume restore`.
+
+use swarm_api::swarm::extensions::{
+    off_site::{AS, AT, Accepted, Backups},
+    volume_home::{FORCE, path},
+};
+
+use super::homes::until_arrived;
+use crate::{
+    app::App,
+    commands::transfers::{watch, when},
+    error::{CliError, Outcome},
+    flags::{Flag, Kind, Matches, flag},
+    values::since,
+};
+
+pub(super) fn flags() -> Vec<Flag> {
+    let at = "Take the last snapshot up to this time (e.g. \"2027-01-02T13:00\") or of this age (e.g. \"24h\")";
+    let force = "Set the present data aside, also that of the volumes that were saved with it";
+    vec![
+        flag("as", Kind::Text, "Restore into a new volume of this name"),
+        flag("at", Kind::Text, at),
+        flag("force", Kind::Bool, force).short('f'),
+    ]
+}
+
+pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
+    if let Some(name) = ["as", "at"]
+        .into_iter()
+        .find(|it| matches.changed(it) && matches.text(it).is_empty())
+    {
+        return Err(CliError::refused(format!("--{name} is empty")));
+    }
+    let read = |given: &str| {
+        let at = since::parse(given, app.now(), &app.terminal.zone);
+        let at = at.filter(|_| given.contains(|it: char| !it.is_ascii_digit()) || given.len() >= 9);
+        at.ok_or_else(|| {
+            CliError::refused(format!(
+                "--at: {given:?} is neither a time like 2027-01-02T13:00 nor an age like 24h"
+            ))
+        })
+    };
+    let at = matches
+        .given_text("at")
+        .map(read)
+        .transpose()?
+        .unwrap_or_default();
+    let query = [
+        (AT, at.as_str()),
+        (AS, matches.text("as")),
+        (FORCE, matches.one("force")),
+    ];
+    let route = path(&format!("{}/restore", matches.args[0]));
+    let accepted: Accepted = app.client.post(&route, &query, &()).await?;
+    let own = |all: &Backups| {
+        all.restores
+            .iter()
+            .find(|it| it.number == accepted.number)
+            .cloned()
+    };
+    let ended = own(&watch(app, true, |it| own(it).is_none_or(|it| it.ended)).await?);
+    let ended =
+        ended.ok_or_else(|| CliError::refused("the managers have forgotten the restore"))?;
+    if !ended.error.is_empty() {
+        let (name, error) = (&matches.args[0], &ended.error);
+        return Err(CliError::refused(format!(
+            "cannot restore volume {name}, and nothing was replaced: {error}"
+        )));
+    }
+    let time = when(app, ended.time.as_deref());
+    app.say(format_args!("Restored the snapshot of {time}."))?;
+    for name in &ended.volumes {
+        until_arrived(app, name).await?;
+    }
+    if matches.on("force") {
+        app.say(
+            "The data that it replaces is kept as NAME.aside-ID: see `volume ls --all-nodes`.",
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,285 @@
+//! Runs, their failures, and the secret that turns them on.
+
+use super::*;
+
+#[test]
+fn a_run_saves_each_group_then_the_state_and_prunes_last() {
+    let (mut world, _) = World::with(with_log());
+    world.create_secret(secret("offsite")).unwrap();
+    let expected = "Open Prepare[data, wal1x] Save@n2[data, wal1x] SaveState Prune Prune";
+    assert_eq!(world.work(), expected);
+    assert_eq!(
+        world.backups().last_success,
+        Some(world.backups().run.round_started)
+    );
+    world.wait(10);
+    assert_eq!(world.work(), "");
+    world.cluster.set_clock(86_400);
+    world.run();
+    assert_eq!(world.work(), expected.replace("Prepare[data, wal1x] ", ""));
+}
+
+#[test]
+fn a_home_gets_the_keys_of_its_group_and_never_the_password() {
+    let (world, _) = World::backed_up(database("db", ""));
+    let call = |job| {
+        call_for(&world.cluster.store, &job, |_, name| {
+            format!("key of {name}")
+        })
+        .unwrap()
+    };
+    let volumes = [("data".into(), world.volume().id.clone())].into();
+    let save = call(BackupJob::Save {
+        run: 1,
+        volumes,
+        max_freeze: core::time::Duration::ZERO,
+    });
+    assert_eq!(save.store.password, "");
+    assert_eq!(save.keys, [("data".into(), "key of data".into())].into());
+    assert!(!format!("{save:?}").contains("key of"));
+    assert_eq!(
+        call(BackupJob::List {
+            volume: "data".into()
+        })
+        .store
+        .password,
+        "hunter2"
+    );
+}
+
+#[test]
+fn a_failed_group_blocks_nothing_is_not_pruned_and_is_repeated_alone() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    let mut other = service_spec("other", 1);
+    other.task.container.mounts.push(mount("files"));
+    constrain(&mut other, "n3");
+    world.create(other);
+    let (before, success) = (
+        world.volume().snapshot().cloned(),
+        world.backups().last_success,
+    );
+    for (fault, retry) in [
+        (
+            BackupFault::Other,
+            "Open Save@n2[data] SaveState Prune Prune",
+        ),
+        (
+            BackupFault::NoAccess,
+            "Open Prepare[data] Save@n2[data] SaveState Prune Prune",
+        ),
+        (BackupFault::Skipped, ""),
+    ] {
+        let done = world.run_with(false, |job, it| {
+            if job == "Save@n2[data]" {
+                *it = failure(fault);
+            }
+        });
+        assert!(
+            done.ends_with("Save@n3[files] SaveState Prune Prune"),
+            "{done}"
+        );
+        assert_eq!(
+            world.problems(),
+            ["data: the last backup lacks it: it broke"]
+        );
+        if fault == BackupFault::Other {
+            assert_eq!(
+                (
+                    world.volume().snapshot().cloned(),
+                    world.backups().last_success
+                ),
+                (before.clone(), success)
+            );
+        }
+        world.wait(6);
+        assert_eq!(world.work(), retry);
+        assert_eq!(world.problems().is_empty(), !retry.is_empty());
+    }
+}
+
+#[test]
+fn nothing_freezes_for_a_closed_store_and_nothing_is_pruned_without_a_new_state() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    for (failing, expected, problem) in [
+        ("Open", "Open", ": the last backup has failed: it broke"),
+        (
+            "SaveState",
+            "Open Save@n2[data] SaveState",
+            ": the last backup lacks its state: it broke",
+        ),
+    ] {
+        let done = world.run_with(false, |job, it| {
+            if job == failing {
+                *it = failure(BackupFault::Other);
+            }
+        });
+        assert_eq!(
+            (done.as_str(), world.problems()),
+            (expected, Vec::from([problem.into()]))
+        );
+    }
+    world.wait(6);
+    assert_eq!(world.work(), "Open SaveState Prune Prune");
+}
+
+#[test]
+fn a_lost_home_ends_its_job_and_a_late_outcome_counts_for_nothing() {
+    let (mut world, _) = World::backed_up(database("db", "keep"));
+    let before = world.volume().snapshot().cloned();
+    world
+        .request(&BackupChange::Run { is_forced: false })
+        .unwrap();
+    world.conclude(&jobs(&world.cluster.store)[0], &BackupOutcome::default());
+    let save = jobs(&world.cluster.store).remove(0);
+    world.cluster.change_leader();
+    assert_eq!(jobs(&world.cluster.store), core::slice::from_ref(&save));
+    world.lose("n2");
+    let outcome = world.succeed(&save);
+    world.conclude(&save, &outcome);
+    assert_eq!(world.work(), "SaveState Prune");
+    assert_eq!(world.volume().snapshot().cloned(), before);
+    assert!(
+        world.problems()[0].ends_with("is down"),
+        "{:?}",
+        world.problems()
+    );
+}
+
+#[test]
+fn a_volume_that_has_shrunk_is_saved_and_its_group_is_not_pruned_until_the_operator_agrees() {
+    let (mut world, _) = World::backed_up(with_log());
+    let wiped = |job: &str, it: &mut BackupOutcome| {
+        if job.starts_with("Save@") {
+            it.snapshots[0].bytes = 0;
+        }
+    };
+    for _ in 0..2 {
+        assert!(
+            world
+                .run_with(false, wiped)
+                .ends_with("SaveState Check Prune")
+        );
+        assert!(world.problems()[0].contains("has shrunk from 1073741824 to 0 bytes"));
+        assert_eq!(world.volume().snapshot().unwrap().bytes, 0);
+    }
+    assert!(
+        world
+            .run_with(true, wiped)
+            .ends_with("SaveState Prune Prune")
+    );
+    assert_eq!(world.problems(), [""; 0]);
+}
+
+#[test]
+fn a_damaged_part_is_read_again_until_it_is_whole() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    world.cluster.set_clock(86_400);
+    world.run();
+    let checks = |world: &World| world.volume().backup.as_ref().unwrap().checks;
+    world.work_with(|_, it| {
+        it.pruned
+            .iter_mut()
+            .for_each(|it| it.error = "damaged".into());
+    });
+    assert_eq!((checks(&world), world.problems().len()), (1, 2));
+    world.wait(6);
+    assert_eq!(world.work(), "Open SaveState Prune Prune");
+    assert_eq!((checks(&world), world.problems().len()), (2, 0));
+}
+
+#[test]
+fn every_writable_mount_is_saved_or_listed_and_an_opt_out_outlasts_its_service() {
+    let mut spec = database("db", "");
+    spec.annotations
+        .labels
+        .insert(OPT_OUT.into(), "none".into());
+    for source in ["/srv", "/run/x"] {
+        let kind = MountKind::Bind(BindMount {
+            source: source.into(),
+            ..BindMount::default()
+        });
+        spec.task.container.mounts.push(Mount {
+            target: source.into(),
+            read_only: false,
+            kind,
+        });
+    }
+    let (mut world, db) = World::backed_up(spec);
+    let mut spread = service_spec("web", 2);
+    spread.task.container.mounts.push(mount("uploads"));
+    world.create(spread);
+    let report = world.report();
+    let reasons: Vec<&str> = report
+        .uncovered
+        .iter()
+        .map(|it| it.reason.as_str())
+        .collect();
+    assert_eq!(
+        reasons[..2],
+        [
+            "volume data has swarm.volume.backup=none",
+            "a bind mount of /srv"
+        ]
+    );
+    assert!(reasons.len() == 3 && reasons[2].starts_with("volume uploads has another copy on"));
+    world.remove(&db);
+    assert!(!world.run_with(false, |_, _| {}).contains("data"));
+}
+
+#[test]
+fn the_secret_is_refused_if_it_is_faulty_a_second_one_or_mounted() {
+    let mut world = World::new();
+    let with = |name: &str, value: &str| {
+        let mut spec = secret("offsite");
+        spec.annotations.labels.insert(name.into(), value.into());
+        spec
+    };
+    let command = b"RESTIC_PASSWORD_COMMAND=id".to_vec().into();
+    for (spec, expected) in [
+        (with(SCHEDULE, ""), "is not a schedule"),
+        (with(SCHEDULE, "@every 1s"), "at most once a minute"),
+        (with(KEEP, "0d"), "above zero"),
+        (
+            FileSpec {
+                data: command,
+                ..secret("offsite")
+            },
+            "RESTIC_PASSWORD_COMMAND is not supported",
+        ),
+        (
+            FileSpec {
+                is_template: true,
+                ..secret("offsite")
+            },
+            "without a template",
+        ),
+    ] {
+        let refusal = world.create_secret(spec).unwrap_err().message;
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+    let refusal = world
+        .request(&BackupChange::Run { is_forced: false })
+        .unwrap_err();
+    assert!(refusal.message.contains("are off"));
+    let mut service = service_spec("thief", 1);
+    service
+        .task
+        .container
+        .secrets
+        .push(world.create_secret(secret("offsite")).unwrap());
+    assert!(
+        world
+            .cluster
+            .create(service)
+            .unwrap_err()
+            .message
+            .contains("cannot mount")
+    );
+    assert!(
+        world
+            .create_secret(secret("other"))
+            .unwrap_err()
+            .message
+            .contains("already")
+    );
+}

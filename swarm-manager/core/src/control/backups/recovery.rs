@@ -1,0 +1,71 @@
+//! The first change of a swarm that is restored from an off-site backup.
+
+use alloc::{string::String, vec::Vec};
+
+use swarm_model::{
+    backup_store::BackupStore,
+    error::{Code, ControlError},
+    id::{NodeId, Random},
+    store::{Draft, Store, Transaction},
+    time::Timestamp,
+    types::{
+        Cluster, Condition, ConditionKind, FileData, FileKind, FileSpec, NodeState, Recovery,
+        Volume, VolumeData, VolumePolicy,
+    },
+};
+
+use super::super::rotate_file;
+use crate::backups::{location, put, records, settings};
+
+const LOST: &str = "node was replaced by a restore";
+
+/// Follows [`crate::control::restore`], and holds everything that could harm a swarm that still
+/// lives. All nodes but `own` count as lost. The secret for backups gets the content of `file`,
+/// because the store may have another address or other keys by now.
+pub fn recover(
+    store: &Store,
+    own: &NodeId,
+    file: &FileData,
+    now: Timestamp,
+    rng: &mut dyn Random,
+) -> Result<Transaction, ControlError> {
+    let invalid = |text: String| ControlError::new(Code::InvalidArgument, text);
+    BackupStore::parse(file.bytes()).map_err(|it| invalid(alloc::format!("{it}")))?;
+    let found = settings(store).zip(records(store.cluster()).cloned());
+    let (settings, mut backups) =
+        found.ok_or_else(|| invalid("the backup has no secret for off-site backups".into()))?;
+    let name = &settings.secret.spec.annotations.name;
+    let (rotation, rotated) = rotate_file(store, FileKind::Secret, name, file, now, rng)?;
+    backups.secret = rotation.file;
+    backups.location = location(&FileSpec {
+        data: file.clone(),
+        ..FileSpec::default()
+    });
+    backups.recovery = Some(Recovery::default());
+    for image in &mut backups.images {
+        image.is_awaited = !image.snapshot.is_empty();
+    }
+    let mut draft = Draft::new(store, now);
+    put(&mut draft, backups);
+    if let Some(cluster) = draft.cluster().cloned() {
+        let holders = Vec::new();
+        draft.put_cluster(Cluster { holders, ..cluster });
+    }
+    for mut node in store.nodes().filter(|it| it.id != *own).cloned() {
+        (node.status.state, node.status.since) = (NodeState::Down, now);
+        (node.status).set_conditions([Condition::new(ConditionKind::ReplacedByRestore, LOST)]);
+        draft.put_node(node);
+    }
+    for volume in store.volumes() {
+        let has_data = !matches!(volume.data, VolumeData::Expected | VolumeData::Shared);
+        draft.put_volume(Volume {
+            awaits_restore: has_data && volume.policy() != VolumePolicy::Cache,
+            standby: None,
+            message: String::new(),
+            ..volume.clone()
+        });
+    }
+    let mut transaction = draft.into_transaction();
+    transaction.changes.extend(rotated.changes);
+    Ok(transaction)
+}

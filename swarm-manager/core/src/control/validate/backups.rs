@@ -1,0 +1,74 @@
+//! The rules for the secret that turns off-site backups on.
+
+use alloc::format;
+
+use swarm_model::{
+    backup_store::BackupStore,
+    error::ControlError,
+    feature_level,
+    labels::backup::SCHEDULE,
+    store::Store,
+    types::{FileKind, FileSpec, ServiceSpec},
+};
+
+use super::invalid;
+use crate::backups::is_labelled;
+
+/// Checks a secret or config as it is about to be stored.
+pub(in crate::control) fn check_file(
+    store: &Store,
+    kind: FileKind,
+    spec: &FileSpec,
+) -> Result<(), ControlError> {
+    if !is_labelled(spec) {
+        return Ok(());
+    }
+    let name = &spec.annotations.name;
+    if kind != FileKind::Secret || spec.is_template || spec.driver.is_some() {
+        return Err(invalid(format!(
+            "label {SCHEDULE} needs a secret without a template or a driver"
+        )));
+    }
+    feature_level::check_all(store, &format!("label {SCHEDULE}"), feature_level::BACKUPS)?;
+    BackupStore::parse(spec.data.bytes())
+        .map_err(|error| invalid(format!("cannot use secret {name} for backups: {error}")))?;
+    let mut others = store.current_files(kind).map(|it| &it.spec);
+    if let Some(other) = others.find(|it| is_labelled(it) && it.annotations.name != *name) {
+        let other = &other.annotations.name;
+        return Err(invalid(format!(
+            "secret {other} has the label {SCHEDULE} already: use `secret update {other}`, or remove it first"
+        )));
+    }
+    let mounts = |spec: &ServiceSpec| {
+        spec.task
+            .container
+            .secrets
+            .iter()
+            .any(|it| it.name == *name)
+    };
+    let mut services = store.services();
+    match services.find(|it| mounts(&it.spec) || it.previous_spec.as_ref().is_some_and(mounts)) {
+        Some(service) => Err(mounted(name, &service.spec)),
+        None => Ok(()),
+    }
+}
+
+/// Refuses a service that mounts the secret.
+pub(in crate::control) fn check_service(
+    store: &Store,
+    spec: &ServiceSpec,
+) -> Result<(), ControlError> {
+    let secrets = spec.task.container.secrets.iter();
+    let mut stored = secrets.filter_map(|it| store.file(FileKind::Secret, &it.file));
+    match stored.find(|it| store.versions_of(it).any(|it| is_labelled(&it.spec))) {
+        Some(secret) => Err(mounted(&secret.spec.annotations.name, spec)),
+        None => Ok(()),
+    }
+}
+
+fn mounted(secret: &str, service: &ServiceSpec) -> ControlError {
+    let service = &service.annotations.name;
+    invalid(format!(
+        "service {service} cannot mount secret {secret}: with the label {SCHEDULE}, it opens the backups of the whole swarm"
+    ))
+}
