@@ -284,6 +284,8 @@ export interface Problem {
 
 export interface Problems {
   HasQuorum: boolean;
+  /** The start of the last complete off-site backup. Empty before the first, and missing while they are off. */
+  LastBackup?: string;
   Problems: Problem[];
   Warning: string | null;
 }

@@ -2,8 +2,9 @@
 
 import type { ComponentChildren, JSX } from "preact";
 import type { NodeUsage, Service, SwarmNode } from "../api/types.ts";
-import { useHealth, useNodes, useServices, useStats } from "../data/swarm.ts";
-import { memory, percent, plural } from "../model/format.ts";
+import { useNow } from "../data/clock.ts";
+import { useHealth, useNodes, useProblems, useServices, useStats } from "../data/swarm.ts";
+import { ago, memory, percent, plural } from "../model/format.ts";
 import { byStack, expectedTasks, isJob, replicas } from "../model/service.ts";
 import { isTroubled, rank, type State, type Tone } from "../model/tone.ts";
 import { href } from "../router.ts";
@@ -162,13 +163,19 @@ function Stacks({ services: all }: { services: Service[] }): JSX.Element {
   );
 }
 
+function LastBackup({ time }: { time: string }): JSX.Element {
+  const now = useNow();
+  return <span>Last off-site backup: {time === "" ? "none is complete yet" : ago(Date.parse(time), now)}</span>;
+}
+
 export function Overview(): JSX.Element {
   const services = useServices();
   const nodes = useNodes();
   const stats = useStats({});
+  const backup = useProblems().data?.LastBackup;
   return (
     <>
-      <PageHeader title="Overview" />
+      <PageHeader title="Overview" meta={backup !== undefined && <LastBackup time={backup} />} />
       <ProblemsCard />
       <Tiles services={services.data} nodes={nodes.data} usage={stats.data?.Nodes} />
       <div class="columns">
