@@ -16,7 +16,7 @@ Requires(post): systemd, coreutils, grep
 Requires(preun): systemd, coreutils
 Requires(postun): coreutils, grep
 Recommends: /usr/bin/ps, /usr/bin/xz, /usr/bin/zstd
-Suggests: git-core
+Suggests: git-core, restic >= 0.17
 
 %description
 swarm-agent runs a host's tasks through containerd and serves the Docker
