@@ -5,6 +5,7 @@ pub mod api;
 pub mod load;
 pub mod names;
 pub mod network_plugin;
+pub mod object_store;
 pub mod ordinary_traffic;
 mod programmed;
 pub mod pty;

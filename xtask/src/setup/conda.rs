@@ -20,6 +20,8 @@ const TOOLS: &[(Need, Package)] = &[
     (Need::NewClient, ["docker-compose", "2.40.1", "docker-compose", "compose-new"]),
     (Need::ThirdParty, plain("traefik", "3.7.1")),
     (Need::ThirdParty, NODE),
+    (Need::Backups, ["restic", "0.18.1", "restic", "restic-new"]),
+    (Need::Backups, ["seaweedfs", "4.18", "weed", "weed"]),
     (Need::Browser, NODE),
     (Need::Book, plain("mdbook", "0.5.2")),
     (Need::Book, plain("mdbook-mermaid", "0.17.0")),

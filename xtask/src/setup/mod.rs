@@ -43,6 +43,8 @@ pub(crate) enum Need {
     NewClient,
     /// The tests with third-party programs, beside those of `test`
     ThirdParty,
+    /// The tests of off-site backups: restic and an S3 server
+    Backups,
     /// The tests of builds
     Buildkitd,
     /// The test of the web page in a browser
@@ -117,6 +119,7 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
             | Need::Nextest
             | Need::Test
             | Need::NewClient
+            | Need::Backups
             | Need::Browser
             | Need::Book
             | Need::Lint => {}

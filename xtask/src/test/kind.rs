@@ -30,6 +30,7 @@ const EVERYTHING: &[Need] = &[
     Need::Test,
     Need::NewClient,
     Need::ThirdParty,
+    Need::Backups,
     Need::Dist,
     Need::Page,
     Need::Browser,

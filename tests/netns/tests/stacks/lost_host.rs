@@ -20,7 +20,7 @@ struct Guide<'s> {
 }
 
 /// A line without its numbers and its spacing.
-fn shape(line: &str) -> String {
+pub(crate) fn shape(line: &str) -> String {
     let is_number = |word: &&str| word.trim_start_matches('(').starts_with(char::is_numeric);
     let words = line.split_whitespace().filter(|it| !is_number(it));
     words
@@ -95,7 +95,7 @@ impl<'s> Guide<'s> {
     }
 }
 
-fn check_indexes(swarm: &Swarm) {
+pub(crate) fn check_indexes(swarm: &Swarm) {
     let script = "exec pg_amcheck -U postgres --install-missing --heapallindexed postgres";
     let mut check = swarm.lab.client().command("sh");
     check

@@ -6,7 +6,7 @@ mod dockerd_parity;
 mod dry_run;
 mod etcd;
 mod https;
-mod lost_host;
+pub(crate) mod lost_host;
 mod refusals;
 mod settled;
 mod start_order;

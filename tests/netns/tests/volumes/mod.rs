@@ -4,6 +4,7 @@ mod frozen;
 mod homes;
 pub(crate) mod mock_plugin;
 mod moves;
+mod off_site;
 mod plugins;
 pub(crate) mod postgres;
 mod rclone;

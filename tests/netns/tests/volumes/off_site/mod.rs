@@ -1,0 +1,72 @@
+//! Off-site backups, with restic and an S3 server.
+
+mod faults;
+mod recovery;
+mod restores;
+
+use swarm_testkit::lab::Plan;
+use swarm_tests_netns::object_store::{ObjectStore, lab_with_restic};
+
+use super::*;
+
+const TURN_ON: &str = "secret create --label=swarm.backup.schedule=@yearly offsite";
+const METRICS: &str = "127.0.0.1:9323";
+
+/// A swarm of some hosts with one manager. The further hosts have agents, and are in no swarm.
+fn swarm_beside(members: usize, others: usize) -> Swarm {
+    let plan = Plan::from_environment(members + others).unwrap();
+    let mut lab = lab_with_restic(&plan).unwrap();
+    lab.host_mut(1).set_variable("SWARM_METRICS_ADDR", METRICS);
+    let swarm = Swarm::on(lab).unwrap();
+    for host in &swarm.lab.hosts()[members..] {
+        run(host, "swarm leave").unwrap();
+        swarm
+            .run(&format!("node rm --force {}", host.name()))
+            .unwrap();
+    }
+    swarm
+}
+
+/// The service `db` on host2, whose first backup is complete.
+fn backed_up(others: usize, flags: &str) -> (Swarm, ObjectStore) {
+    let swarm = add_database(swarm_beside(2, others), flags);
+    let store = ObjectStore::start(&swarm.lab).unwrap();
+    swarm
+        .run(&format!("{TURN_ON} {}", store.file.display()))
+        .unwrap();
+    back_up(&swarm);
+    (swarm, store)
+}
+
+fn back_up(swarm: &Swarm) {
+    let printed = swarm.run("backup run").unwrap();
+    assert!(printed.contains("The backup is complete."), "{printed}");
+}
+
+fn write_rows(swarm: &Swarm, text: &str) {
+    fs::write(data_dir(swarm, 2).join("rows"), text).unwrap();
+}
+
+/// Waits until `status` has a text.
+fn until_status(host: &Host, wanted: &str) {
+    wait::until(wanted, 3 * CONVERGE_TIMEOUT, || {
+        let printed = String::from_utf8(host.swarm_command().arg("status").output()?.stdout)?;
+        ensure!(printed.contains(wanted), "{printed}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+/// The file `rows` of a snapshot, as plain restic reads it.
+fn stored_rows(store: &ObjectStore, snapshot: &str) -> String {
+    let dump =
+        format!("restic -r $RESTIC_REPOSITORY/volume-data dump --no-lock {snapshot} /_data/rows");
+    store.shell(&dump).unwrap()
+}
+
+/// A file that does not compress.
+fn write_ballast(swarm: &Swarm, mebibytes: u64) {
+    let mut random = std::io::Read::take(fs::File::open("/dev/urandom").unwrap(), mebibytes << 20);
+    let mut file = fs::File::create(data_dir(swarm, 2).join("ballast")).unwrap();
+    std::io::copy(&mut random, &mut file).unwrap();
+}
