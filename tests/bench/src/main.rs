@@ -31,8 +31,8 @@ use crate::{
         overlay, probes, programs,
     },
     services::{
-        conntrack, convergence, dry_run, import, lost_host, no_loss, plan, secret_env, update_gap,
-        volume_move,
+        backup, conntrack, convergence, dry_run, import, lost_host, no_loss, plan, secret_env,
+        update_gap, volume_move,
     },
 };
 
@@ -128,6 +128,8 @@ enum Name {
     DryRun,
     /// A task's start with a secret in a variable, beside one without
     SecretEnv,
+    /// A later off-site backup and a restore, beside restic alone
+    Backup,
     /// One endpoint's change on an agent with 10,000 services, beside one with 10
     Plan,
     /// The agents' CPU time for a change after a flood of flows, beside none
@@ -220,6 +222,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         ),
         Name::LostHost => report("lost-host", &lost_host::measure(agent, manager, rounds)?),
         Name::UpdateGap => report("update-gap", &update_gap::measure(agent, manager, rounds)?),
+        Name::Backup => report("backup", &backup::measure(agent, manager, rounds)?),
         Name::DryRun => report("dry-run", &dry_run::measure(agent, manager, rounds)?),
         Name::SecretEnv => report("secret-env", &secret_env::measure(agent, manager, rounds)?),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),

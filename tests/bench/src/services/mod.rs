@@ -1,5 +1,6 @@
 //! Benchmarks of services on whole hosts, beside dockerd: convergence times and lost requests.
 
+pub(crate) mod backup;
 pub(crate) mod conntrack;
 pub(crate) mod convergence;
 mod downtime;
