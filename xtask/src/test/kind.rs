@@ -120,7 +120,8 @@ impl Kind {
     pub(super) fn filter(self) -> anyhow::Result<String> {
         let unbuilt = NOT_GATE.map(|name| format!("package(={name})")).join(" | ");
         let main = MAIN.map(|name| format!("package(={name})")).join(" | ");
-        let main = format!("{main} | package(={HOSTS}) & test(/^cli::walkthrough::/)");
+        let main =
+            format!("({main}) & default() | package(={HOSTS}) & test(/^cli::walkthrough::/)");
         Ok(match self {
             Self::Main => main,
             Self::Gate => format!("default() & not ({main}) | {}", gate::filter()?),
