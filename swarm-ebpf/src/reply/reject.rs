@@ -151,10 +151,33 @@ fn reset(cx: &Context, packet: Packet) -> Result<(), DropReason> {
 /// veth joins. The receiver trims a single segment by its IP header.
 #[inline(always)]
 fn cut_payload(packet: Packet, l4: usize) -> Result<(), DropReason> {
-    if packet.resize((l4 + tcp::LEN) as u32).is_err() && packet.gso_size() != 0 {
-        return Err(DropReason::Rewrite);
+    let len = (l4 + tcp::LEN) as u32;
+    if packet.resize(len).is_err() {
+        if packet.gso_size() != 0 {
+            return Err(DropReason::Rewrite);
+        }
+        clear_tail(packet, len)?;
     }
     packet.make_linear(l4 + tcp::LEN);
+    Ok(())
+}
+
+/// Zeroes what follows the first `len` bytes, and up to 31 of those. Whoever finishes the checksum
+/// (`CHECKSUM_PARTIAL`) sums up to the end of the frame, and the receiver only over the segment.
+#[global]
+fn clear_tail(packet: Packet, len: u32) -> Result<(), DropReason> {
+    const ZEROS: [u64; 4] = [0; 4];
+    const STEP: u32 = size_of::<[u64; 4]>() as u32;
+    const JUMBO_FRAME: u32 = 9216;
+    let mut end = packet.len();
+    for _ in 0..JUMBO_FRAME / STEP {
+        if end <= len {
+            break;
+        }
+        end = end.wrapping_sub(STEP);
+        let zeros = ZEROS;
+        packet.replace_header(end as usize, &zeros)?;
+    }
     Ok(())
 }
 
