@@ -1,4 +1,4 @@
-//! Off-site backups, as the leader drives them. The records say which [`jobs`] are due, a shell has
+//! Off-site backups, as the leader drives them. The records say which [`jobs()`] are due, a shell has
 //! agents do them, and `control` stores their outcomes. So a new leader repeats what has not ended.
 //!
 //! | module | subject |
