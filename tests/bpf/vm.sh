@@ -60,7 +60,8 @@ export PATH=/bin:/sbin:/usr/sbin:/usr/bin RUST_BACKTRACE=0
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
-mount -t tmpfs tmp /tmp
+# A checkout in /tmp has put the helpers there.
+rmdir /tmp 2>/dev/null && mkdir /tmp && mount -t tmpfs tmp /tmp
 mount -t tmpfs run /run
 mount -t bpf bpf /sys/fs/bpf
 mount -t tmpfs cgroup /sys/fs/cgroup
