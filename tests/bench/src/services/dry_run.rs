@@ -3,8 +3,11 @@
 
 use std::{fmt::Write as _, fs, path::PathBuf, time::Instant};
 
-use swarm_testkit::lab::{Lab, Plan, Underlay};
-use swarm_tests_netns::Swarm;
+use swarm_testkit::{
+    lab::{Lab, Plan, Underlay},
+    wait,
+};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use crate::table::{Median, Peer, Row, Wanted};
 
@@ -37,7 +40,11 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         let printed = swarm.run(&words)?;
         anyhow::Ok((began.elapsed().as_secs_f64() * 1e3, printed))
     };
-    deploy(1, "--detach=false")?;
+    deploy(1, "--detach")?;
+    wait::until_true("all tasks", 4 * CONVERGE_TIMEOUT, || {
+        let listed = swarm.run("service ls --format={{.Replicas}}");
+        listed.is_ok_and(|it| it.matches("1/1").count() == SERVICES)
+    })?;
     let (mut planned, mut deployed) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         let (time, printed) = deploy(2, "--dry-run")?;
