@@ -21,7 +21,10 @@ use swarm_tests_netns::{
     object_store::{ObjectStore, lab_with_restic},
 };
 
-use super::volume_move::{data, row};
+use super::{
+    update_gap::SERVER,
+    volume_move::{data, row},
+};
 use crate::table::{Median, Peer, Row, Wanted};
 
 const FILES: u64 = 64;
@@ -40,7 +43,9 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     let swarm = Swarm::with_defaults(lab_with_restic(&plan)?, 1)?;
     let store = ObjectStore::start(&swarm.lab)?;
     let flags = "--mount=src=data,dst=/data --label=swarm.volume.max-freeze=1m";
-    swarm.start("db", 2, &format!("{flags} --publish={PUBLISHED}:80"))?;
+    let flags = format!("{flags} --publish={PUBLISHED}:80 --constraint=node.hostname==host2");
+    let words: Vec<&str> = flags.split(' ').chain(["--entrypoint", SERVER]).collect();
+    swarm.create("db", 1, &words)?;
     let (data, agent) = (data(&swarm, "data", 2), swarm.lab.host(2).agent_pid());
     let agent = agent.context("no agent")?.cast_signed();
     for number in 0..FILES {
@@ -84,6 +89,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         "{} of {} requests have failed; the longest gap was {:.2?}",
         tally.failed, tally.sent, tally.gap
     );
+    anyhow::ensure!(tally.failed == 0, "no request may fail during a run");
     let grown = u32::try_from(peak_kib(agent)?.saturating_sub(resident))?;
     let beside = |name, [ours, alone]: [&[f64]; 2]| Row {
         name,

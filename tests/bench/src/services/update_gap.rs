@@ -14,7 +14,8 @@ use crate::table::{Median, Peer, Row, Wanted};
 const IMAGE_BYTES: u64 = 200_000_000;
 const REQUESTS_PER_SECOND: u32 = 100;
 /// Replies as [`Load`] expects, and ends at SIGTERM.
-const SERVER: &str = "sh -c 'trap exit TERM; printf ok >/tmp/index.html; httpd -f -h /tmp & wait'";
+pub(super) const SERVER: &str =
+    "sh -c 'trap exit TERM; printf ok >/tmp/index.html; httpd -f -h /tmp & wait'";
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
     let plan = Plan {
