@@ -155,7 +155,7 @@ fn a_rehearsal_leaves_the_living_swarm_and_its_store_alone() {
         restic -r $RESTIC_REPOSITORY/$it list $kind --no-lock; done; done | sort";
     let stored = store.shell(list).unwrap();
 
-    let (rehearsal, stranger) = (swarm.lab.host(3), swarm.lab.host(4));
+    let (rehearsal, foreign) = (swarm.lab.host(3), swarm.lab.host(4));
     let restore = format!(
         "restore --advertise-addr={} --from={}",
         rehearsal.ip(),
@@ -195,11 +195,11 @@ fn a_rehearsal_leaves_the_living_swarm_and_its_store_alone() {
     until_status(swarm.manager(), "No problems");
 
     run(
-        stranger,
-        &format!("swarm init --advertise-addr={}", stranger.ip()),
+        foreign,
+        &format!("swarm init --advertise-addr={}", foreign.ip()),
     )
     .unwrap();
-    run(stranger, &format!("{TURN_ON} {}", store.file.display())).unwrap();
-    until_status(stranger, "the backups of another swarm");
+    run(foreign, &format!("{TURN_ON} {}", store.file.display())).unwrap();
+    until_status(foreign, "the backups of another swarm");
     assert_eq!(store.shell(list).unwrap(), stored);
 }
