@@ -10,6 +10,7 @@ use core::borrow::Borrow;
 use core::cell::UnsafeCell;
 use core::ptr;
 
+use aya_ebpf::btf_maps::lpm_trie::{Key, LpmTrie};
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap};
 use swarm_abi::Addr;
 
@@ -219,4 +220,23 @@ shared_maps! {
     HashMap<K>: K, key => key;
     LruHashMap<K>: K, key => key;
     PerCpuHashMap<K>: K, key => key;
+}
+
+impl<K: Copy + 'static, V: Copy + 'static, const N: usize> SharedMap<Key<K>, V>
+    for LpmTrie<K, V, N>
+{
+    #[inline(always)]
+    fn shared(&'static self, key: impl Borrow<Key<K>>) -> Option<&'static Shared<V>> {
+        // aya's tries return only `&V`.
+        #[cfg(target_arch = "bpf")]
+        // SAFETY: a map and one of its keys.
+        let value = unsafe {
+            let (map, key) = (ptr::from_ref(self), ptr::from_ref(key.borrow()));
+            aya_ebpf::helpers::bpf_map_lookup_elem(map.cast_mut().cast(), key.cast())
+        };
+        #[cfg(not(target_arch = "bpf"))]
+        let value = self.get_ptr_mut(key.borrow())?;
+        // SAFETY: null, or memory that stays that of some element until the program returns.
+        unsafe { Shared::from_ptr(value.cast()) }
+    }
 }

@@ -21,6 +21,7 @@ use crate::maps::{
     SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, Traffic,
     Translation, VerdictCount, VerdictKey, VipClient,
 };
+use crate::maps::{Answer, AnswerKey, AnswerValue, GrantKey, GrantValue, GrantedServer};
 use crate::maps::{
     CaptureKey, CaptureValue, EjectionKey, Ejections, IPSEC_SELECTORS, IpsecEnds, IpsecKey,
     IpsecSelector, IpsecValue, MARKS, Mark, NodeKey, NodePort, NodeValue, Watched,
@@ -129,6 +130,12 @@ layout! { LAYOUT:
     PolicyFlow { seen_s: u32 = 0, is_outgoing: u32 = 4 } = 8;
     VerdictKey { traffic: Traffic = 0, rule: u32 = 12, addr: Addr = 16 } = 32;
     VerdictCount { packets: u64 = 0 } = 8;
+    GrantedServer { policy: u32 = 0, addr: Addr = 4, pad: u8 = 20, proto: u8 = 21, port_be: u16 = 22 } = 24;
+    GrantKey { prefix_len: u32 = 0, server: GrantedServer = 4 } = 28;
+    GrantValue { rule: u32 = 0, used_s: u32 = 4 } = 8;
+    Answer { service: [u8; 8] = 0, addr: Addr = 8, name_hash: [u8; 8] = 24 } = 32;
+    AnswerKey { prefix_len: u32 = 0, answer: Answer = 4 } = 36;
+    AnswerValue { resolved_s: u32 = 0, resolved_ns: u32 = 4, ttl_s: u32 = 8, name: [u8; 256] = 12 } = 268;
     MemberKey { vni: u32 = 0, group: Addr = 4, position: u32 = 20 } = 24;
     MemberValue { addr: Addr = 0 } = 16;
     Announcement { ifindex: u32 = 0 } = 4;

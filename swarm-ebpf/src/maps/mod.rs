@@ -38,6 +38,7 @@ pub(crate) use crate::scratch::Side;
 
 use crate::shared::{Shared, SharedMap};
 use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
+use aya_ebpf::btf_maps::lpm_trie::LpmTrie;
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya_ebpf::macros::btf_map;
 use swarm_abi::conntrack::table::{FlowLayout, FlowSet};
@@ -47,6 +48,7 @@ use swarm_abi::maps::{
     ServiceStatsKey, SocketLbRecord, Step, Traced, VerdictCount, VerdictKey, VipClient, Watched,
     capacity,
 };
+use swarm_abi::maps::{Answer, AnswerValue, GrantValue, GrantedServer};
 use swarm_abi::maps::{
     CaptureKey, CaptureValue, EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota,
     EdgeQuotaKey,
@@ -64,6 +66,14 @@ pub static POLICY_FLOWS: LruHashMap<FlowKey, PolicyFlow, { capacity::POLICY_FLOW
 #[btf_map(name = "policy_verdicts")]
 pub static POLICY_VERDICTS: LruHashMap<VerdictKey, VerdictCount, { capacity::POLICY_VERDICTS }> =
     LruHashMap::new();
+
+#[btf_map(name = "policy_grants")]
+pub static POLICY_GRANTS: LpmTrie<GrantedServer, GrantValue, { capacity::POLICY_GRANTS }> =
+    LpmTrie::new();
+
+/// Only the resolver uses this map. As a trie it takes no memory for unused capacity.
+#[btf_map(name = "dns_answers")]
+pub static DNS_ANSWERS: LpmTrie<Answer, AnswerValue, { capacity::DNS_ANSWERS }> = LpmTrie::new();
 
 #[btf_map(name = "announcements")]
 pub static ANNOUNCEMENTS: RingBuf<Announcement, { capacity::ANNOUNCEMENTS_BYTES }> = RingBuf::new();

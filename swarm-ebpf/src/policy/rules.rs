@@ -7,18 +7,18 @@ use swarm_abi::Addr;
 use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, RULE_AUDITED,
-    RULE_DENIED, Traffic, VerdictCount, VerdictKey,
+    GrantedServer, InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN,
+    RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, Traffic, VerdictCount, VerdictKey,
 };
 use swarm_abi::verdict::DropReason;
 
 use super::flows;
 use crate::global::global;
-use crate::maps::{self, POLICY_VERDICTS};
+use crate::maps::{self, POLICY_GRANTS, POLICY_VERDICTS};
 use crate::observe::explain::Reason;
 use crate::packet::Packet;
 use crate::scratch::Context;
-use crate::shared::{SharedMap, field};
+use crate::shared::{SharedMap, field, load};
 
 #[inline(always)]
 pub(super) fn traffic(cx: &Context, policy: u32, peer: u32, port_be: u16) -> Traffic {
@@ -55,11 +55,36 @@ pub(super) fn find_rule(cx: &Context, traffic: &Traffic, addr: &Addr) -> u32 {
         };
         for_peer(cx.side().policy_range(&Key::new(CLIENT_BITS, client))?.peer)
     };
-    for_peer(traffic.peer)
+    let rule = for_peer(traffic.peer)
         .or_else(for_range)
-        .or_else(|| for_peer(PEER_ANY))
-        .or_else(|| for_peer(PEER_AUDIT))
-        .unwrap_or(RULE_DENIED)
+        .or_else(|| for_peer(PEER_ANY));
+    if let Some(rule) = rule {
+        return rule;
+    }
+    let otherwise = for_peer(PEER_AUDIT).unwrap_or(RULE_DENIED);
+    // No answer opens the address of a node.
+    if otherwise & RULE_HAS_GRANTS != 0
+        && traffic.peer == PEER_OUTSIDE
+        && let Some(rule) = use_grant(cx, traffic, addr)
+    {
+        return rule;
+    }
+    otherwise & RULE_AUDITED
+}
+
+/// The rule by DNS name that admits this traffic. Its grant lasts longer for being used.
+#[inline(always)]
+fn use_grant(cx: &Context, traffic: &Traffic, addr: &Addr) -> Option<u32> {
+    let server = GrantedServer {
+        policy: traffic.policy,
+        addr: *addr,
+        pad: 0,
+        proto: traffic.proto,
+        port_be: traffic.port_be,
+    };
+    let grant = POLICY_GRANTS.shared(&Key::new(GrantedServer::BITS, server))?;
+    field!(grant.used_s).update(cx.now_s());
+    Some(load!(grant.rule))
 }
 
 /// Counts a verdict, and returns whether the packet passes. Of an admitted TCP connection only the

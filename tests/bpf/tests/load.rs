@@ -11,13 +11,14 @@ use swarm_abi::bans::{BanFilterPage, BanValue};
 use swarm_abi::config::Config;
 use swarm_abi::conntrack::table::{FlowLayout, FlowSet};
 use swarm_abi::maps::{
-    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CaptureKey, CaptureValue, Counter,
-    DropCount, EndpointKey, EndpointValue, Evictions, Flow, FlowKey, Hints, HostFlowKey,
-    HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey,
-    MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow,
-    PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey,
-    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState,
-    SocketLbValue, SourceKey, SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
+    AnswerKey, AnswerValue, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CaptureKey,
+    CaptureValue, Counter, DropCount, EndpointKey, EndpointValue, Evictions, Flow, FlowKey,
+    GrantKey, GrantValue, Hints, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
+    LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable, MemberKey, MemberValue, Meta,
+    NicKey, NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey, PublishedValue, QuotaKey,
+    QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats, ServiceStatsKey,
+    ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue, SourceKey,
+    SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
 };
 use swarm_abi::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey, Retransmits,
@@ -83,6 +84,8 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::EJECTIONS, sizes::<EjectionKey, Ejections>()),
         (names::POLICY_FLOWS, sizes::<FlowKey, PolicyFlow>()),
         (names::POLICY_VERDICTS, sizes::<VerdictKey, VerdictCount>()),
+        (names::POLICY_GRANTS, sizes::<GrantKey, GrantValue>()),
+        (names::DNS_ANSWERS, sizes::<AnswerKey, AnswerValue>()),
         (names::EDGES, sizes::<EdgeKey, EdgeCounts>()),
         (names::EDGE_DROPS, sizes::<EdgeDropKey, EdgeDrops>()),
         (names::EDGE_OVERFLOW, sizes::<u32, Counter>()),

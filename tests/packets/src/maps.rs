@@ -5,7 +5,7 @@ use std::any::Any;
 use anyhow::{Result, anyhow, bail};
 use aya::Pod;
 use swarm_abi::allow_list::AllowedKey;
-use swarm_abi::maps::{NodeKey, RuleKey, names};
+use swarm_abi::maps::{GrantKey, NodeKey, RuleKey, names};
 use swarm_ebpf::maps::tables;
 use swarm_fake_kernel::btf_maps::{AnyMap, lpm_trie::Key};
 
@@ -23,6 +23,8 @@ pub fn put<K: Pod, V: Pod>(name: &str, key: K, value: V) -> Result<()> {
         map.put(&Key::new(rule.prefix_len, rule.traffic), &value)
     } else if let Some(range) = any.downcast_ref::<AllowedKey>() {
         map.put(&Key::new(range.prefix_len, range.client), &value)
+    } else if let Some(grant) = any.downcast_ref::<GrantKey>() {
+        map.put(&Key::new(grant.prefix_len, grant.server), &value)
     } else if let Some(node) = any.downcast_ref::<NodeKey>() {
         map.put(&Key::new(node.prefix_len, node.at), &value)
     } else {
@@ -45,6 +47,7 @@ fn by_name(name: &str) -> Result<&'static dyn AnyMap> {
         names::NICS => &tables::NICS,
         names::POLICY_RULES => &tables::POLICY_RULES,
         names::POLICY_RANGES => &tables::POLICY_RANGES,
+        names::POLICY_GRANTS => &swarm_ebpf::maps::POLICY_GRANTS,
         names::LOCAL_ADDRESSES => &tables::LOCAL_ADDRESSES,
         other => bail!(
             "no test on the host has filled {other} before: name it in tests/packets/src/maps.rs"

@@ -33,6 +33,10 @@ pub const POLICY_RULES: usize = 1_048_576;
 pub const POLICY_FLOWS: usize = 16_384;
 /// Entries of `policy_verdicts`, also an LRU map.
 pub const POLICY_VERDICTS: usize = 4_096;
+/// Entries of `policy_grants`, a trie: one for each protocol and prefix of ports of an answer.
+pub const POLICY_GRANTS: usize = 1_048_576;
+/// Entries of `dns_answers`, a trie.
+pub const DNS_ANSWERS: usize = 262_144;
 /// Entries of `members`.
 pub const MEMBERS: usize = 32_768;
 /// Bytes of `announcements` (a power of two of pages).

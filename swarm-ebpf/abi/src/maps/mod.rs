@@ -15,6 +15,7 @@ mod counters;
 mod edges;
 mod ejections;
 mod endpoints;
+mod grants;
 mod ipsec;
 mod multicast;
 pub mod names;
@@ -45,6 +46,7 @@ pub use endpoints::{
     ENDPOINT_STOPPING, EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey,
     InterfaceValue, NET_ADMIN, ROUTER, SourceKey, SourceValue,
 };
+pub use grants::{Answer, AnswerKey, AnswerValue, GrantKey, GrantValue, GrantedServer};
 pub use ipsec::{
     IPSEC_BYPASS, IPSEC_IN, IPSEC_KERNEL, IPSEC_OUT, IPSEC_REQUIRED, IPSEC_SELECTORS, IpsecEnds,
     IpsecKey, IpsecPolicy, IpsecSelector, IpsecValue,
@@ -52,8 +54,9 @@ pub use ipsec::{
 pub use multicast::{Announcement, LOCAL_MEMBERS, MemberKey, MemberValue};
 pub use nodes::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue};
 pub use policy::{
-    FIRST_PEER, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, PolicyFlow,
-    RULE_AUDITED, RULE_DENIED, RangeValue, RuleKey, RuleValue, Traffic, VerdictCount, VerdictKey,
+    FIRST_PEER, FIRST_RULE, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN,
+    PolicyFlow, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, RangeValue, RuleKey, RuleValue,
+    Traffic, VerdictCount, VerdictKey,
 };
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HAS_FALLBACK,

@@ -90,6 +90,11 @@ pub const EJECTIONS: &str = "ejections";
 pub const POLICY_FLOWS: &str = "policy_flows";
 /// `LruHash<VerdictKey, VerdictCount>`: what the policies have admitted and dropped. Programs.
 pub const POLICY_VERDICTS: &str = "policy_verdicts";
+/// `LpmTrie<GrantedServer, GrantValue>`: what the rules by DNS name admit. The resolver; the
+/// programs note each use.
+pub const POLICY_GRANTS: &str = "policy_grants";
+/// `LpmTrie<Answer, AnswerValue>`: the lookups from which those follow. Only the resolver uses it.
+pub const DNS_ANSWERS: &str = "dns_answers";
 /// `PerCpuHash<EdgeKey, EdgeCounts>`: the traffic matrix. Programs; the agent removes idle edges.
 pub const EDGES: &str = "edges";
 /// `PerCpuHash<EdgeDropKey, EdgeDrops>`: the drops of each edge. Programs; the agent removes them.
@@ -176,7 +181,7 @@ pub const FLOWS: [&str; 6] = [
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
 /// Every map, in the order above. The loader pins these and the alternate copies.
-pub const ALL: [&str; 52] = [
+pub const ALL: [&str; 54] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -214,6 +219,8 @@ pub const ALL: [&str; 52] = [
     EJECTIONS,
     POLICY_FLOWS,
     POLICY_VERDICTS,
+    POLICY_GRANTS,
+    DNS_ANSWERS,
     EDGES,
     EDGE_DROPS,
     EDGE_OVERFLOW,

@@ -13,7 +13,8 @@ pub const PEER_ANY: u32 = 1;
 pub const PEER_OUTSIDE: u32 = 2;
 /// The nodes. What they send is always admitted.
 pub const PEER_NODES: u32 = 3;
-/// In a rule: the policy is only audited, and admits what no other rule does.
+/// In a rule: what no other rule admits. Only a policy that is audited or has rules by DNS name has
+/// this one.
 pub const PEER_AUDIT: u32 = 4;
 /// The lowest number of a service or an address range.
 pub const FIRST_PEER: u32 = 16;
@@ -57,7 +58,7 @@ impl Traffic {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct RuleValue {
-    /// The number of the rule, or [`RULE_AUDITED`].
+    /// The number of the rule. For [`PEER_AUDIT`] it is [`RULE_AUDITED`], [`RULE_HAS_GRANTS`] or both.
     pub rule: u32,
 }
 
@@ -65,6 +66,10 @@ pub struct RuleValue {
 pub const RULE_DENIED: u32 = 0;
 /// In place of a rule: none admits the packet, which passes because the policy is only audited.
 pub const RULE_AUDITED: u32 = 1;
+/// Added to one of those two: it applies unless `policy_grants` admits the packet.
+pub const RULE_HAS_GRANTS: u32 = 2;
+/// The lowest number of a rule.
+pub const FIRST_RULE: u32 = 4;
 
 /// `policy_ranges` value. The key is that of `allowed`, with a policy as the list.
 #[repr(C)]

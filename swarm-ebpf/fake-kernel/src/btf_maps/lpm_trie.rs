@@ -58,17 +58,20 @@ where
     V: Copy + 'static,
 {
     pub fn get(&self, key: &Key<K>) -> Option<&V> {
+        // SAFETY: on the heap, where it stays while the table changes; nothing is ever removed.
+        self.get_ptr_mut(key).map(|value| unsafe { &*value })
+    }
+
+    pub fn get_ptr_mut(&self, key: &Key<K>) -> Option<*mut V> {
         crate::kernel::count_hash_operation();
         let (bits, data) = (key.prefix_len, key.data);
-        let found = self.place.with(|entries: &mut Entries<K, V>| {
-            let matches = entries.iter().filter(|(length, prefix, _)| {
+        self.place.with(|entries: &mut Entries<K, V>| {
+            let matches = entries.iter_mut().filter(|(length, prefix, _)| {
                 *length <= bits && begins_with(&data, prefix, *length)
             });
             let longest = matches.max_by_key(|(length, ..)| *length);
-            longest.map(|(.., value)| &raw const **value)
-        });
-        // SAFETY: on the heap, where it stays while the table changes; nothing is ever removed.
-        found.map(|value| unsafe { &*value })
+            longest.map(|(.., value)| &raw mut **value)
+        })
     }
 
     pub fn insert(&self, key: &Key<K>, value: impl Borrow<V>, _flags: u64) -> Result<(), i32> {
