@@ -158,6 +158,9 @@ pub const USER_UPDATES: FeatureLevel = FeatureLevel(6);
 /// The first level with the variables of [`secret_env`].
 pub const SECRET_ENV: FeatureLevel = FeatureLevel(6);
 
+/// The first level with egress rules by DNS name.
+pub const EGRESS_DOMAINS: FeatureLevel = FeatureLevel(6);
+
 /// The first level with off-site backups.
 pub const BACKUPS: FeatureLevel = FeatureLevel(6);
 

@@ -12,10 +12,14 @@ pub struct PolicyTraffic {
     pub source: String,
     /// A service; with [`Self::is_egress`] an address, `outside` or `nodes`.
     pub destination: String,
+    /// The DNS names for which the source has got that address, or the one that it was refused.
+    /// Only admins get them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
     /// Whether the policy is that of the source.
     #[serde(rename = "Egress")]
     pub is_egress: bool,
-    /// `tcp`, `udp`, `icmp`, or the number of another IP protocol.
+    /// `tcp`, `udp`, `icmp`, the number of another IP protocol, or [`Self::LOOKUP`].
     pub protocol: String,
     /// The destination port of TCP and UDP.
     pub port: u16,
@@ -28,11 +32,14 @@ pub struct PolicyTraffic {
 }
 
 impl PolicyTraffic {
+    /// In place of a protocol: the row counts DNS queries that the resolver has refused.
+    pub const LOOKUP: &str = "lookup";
+
     /// The ports as a rule names them; empty for a protocol that only a rule without ports admits.
     pub fn ports(&self) -> String {
         match self.protocol.as_str() {
             "tcp" | "udp" => format!("{}/{}", self.port, self.protocol),
-            "icmp" => self.protocol.clone(),
+            "icmp" | Self::LOOKUP => self.protocol.clone(),
             _ => String::new(),
         }
     }

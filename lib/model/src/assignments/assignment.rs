@@ -234,6 +234,9 @@ pub struct ServiceInfo {
     pub ports: Vec<PortConfig>,
     /// The labels that concern its connections, see [`crate::labels`].
     pub labels: Labels,
+    /// The labels of its policy, if that has rules by DNS name. [`Self::labels`] lacks those rules.
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    pub policy_with_domains: Labels,
     /// A [digest](crate::labels::policy::digest) of each of its labels, for the rules that name one.
     pub label_digests: Vec<u64>,
     /// Whether its VIPs are translated in each packet, and not in the clients' sockets.
@@ -254,6 +257,15 @@ pub struct ServiceInfo {
 }
 
 impl ServiceInfo {
+    /// Labels that have its whole policy.
+    pub fn policy_labels(&self) -> &Labels {
+        if self.policy_with_domains.is_empty() {
+            &self.labels
+        } else {
+            &self.policy_with_domains
+        }
+    }
+
     /// Its name, and its aliases on all networks.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         let of_vips = self.virtual_ips.iter().flat_map(|it| &it.aliases);

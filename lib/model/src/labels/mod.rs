@@ -55,5 +55,17 @@ fn for_agents(all: &Labels) -> Labels {
     let policies = all.iter().filter(|(name, _)| policy::is_label(name));
     ours.extend(policies.map(|(name, value)| (name.clone(), value.clone())));
     spellings::respell_for_agents(&mut ours);
+    policy::domain::remove_domains(&mut ours);
     ours
+}
+
+/// See [`crate::assignments::ServiceInfo::policy_with_domains`].
+pub fn policy_with_domains(service: &Service) -> Labels {
+    let all = in_force(service);
+    let has_domains = policy::has_domains(&all);
+    let ours = all
+        .iter()
+        .filter(|it| has_domains && policy::is_label(it.0));
+    ours.map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
 }

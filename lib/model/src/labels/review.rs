@@ -56,6 +56,7 @@ pub fn service_warnings(spec: &ServiceSpec, existing: &[Annotations]) -> Vec<Str
     found.extend(volume_warnings(container));
     found.extend(rebalance::warning(spec));
     found.extend(policy::unmatched::warnings(own, services));
+    found.extend(policy::domain::warnings(spec));
     found
 }
 

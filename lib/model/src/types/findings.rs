@@ -81,6 +81,9 @@ pub struct Denial {
     pub source: String,
     /// Their destination as `policy check` takes it, such as `db:5432/tcp`.
     pub destination: String,
+    /// The DNS name that `outside` stands for there, or empty. It can carry data.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub dns_name: String,
 }
 
 /// A file system that is nearly full.

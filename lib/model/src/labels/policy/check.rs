@@ -6,7 +6,7 @@ use core::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Identity, Party, Policy, Ports, Verdict, digests};
+use super::{Identity, Party, Policy, Ports, Selector, Verdict, digests};
 use crate::{
     labels::traffic::Rules,
     types::{AddressRange, Annotations, NodeNetwork, PortConfig, Protocol, PublishMode},
@@ -43,6 +43,8 @@ pub enum End {
     Container(IpAddr, Vec<Segment>),
     /// An address that is no container's, if it matters.
     Outside(Option<IpAddr>),
+    /// A server outside, by its DNS name in lower case.
+    Named(String),
     /// A node, with its address if that matters.
     Node(Option<IpAddr>),
 }
@@ -149,14 +151,18 @@ impl End {
     fn member(&self) -> Option<&Member> {
         match self {
             Self::Service(it) if it.node_network != Some(NodeNetwork::Host) => Some(it),
-            Self::Service(_) | Self::Container(..) | Self::Outside(_) | Self::Node(_) => None,
+            Self::Service(_)
+            | Self::Container(..)
+            | Self::Outside(_)
+            | Self::Named(_)
+            | Self::Node(_) => None,
         }
     }
 
     fn networks(&self) -> &[Segment] {
         match self {
             Self::Service(Member { networks, .. }) | Self::Container(_, networks) => networks,
-            Self::Outside(_) | Self::Node(_) => &[],
+            Self::Outside(_) | Self::Named(_) | Self::Node(_) => &[],
         }
     }
 
@@ -169,6 +175,7 @@ impl End {
             }),
             (Self::Container(address, _), _) => Party::Container(*address),
             (Self::Outside(address), _) => Party::Outside(*address),
+            (Self::Named(name), _) => Party::Named(name),
             (Self::Node(address), _) => Party::Node(*address),
             (Self::Service(_), None) => Party::Node(None),
         }
@@ -223,7 +230,20 @@ fn outbound(from: &End, to: Party<'_>, ports: Ports) -> Judged {
         return Err("denied: the source has no network that leads outside".into());
     }
     let policy = (from.member()).and_then(|it| Policy::egress(&it.service.labels));
-    judge(policy.as_ref(), to, ports)
+    let mut rules = policy.iter().flat_map(|it| &it.rules);
+    // A name and an address do not show whether they stand for one server.
+    let doubt = rules.find_map(|rule| match (&rule.selector, to) {
+        _ if !rule.ports.cover(ports) => None,
+        (Selector::Domain(_), Party::Outside(Some(_))) => Some("an allowed name resolves to it"),
+        (Selector::Range(_), Party::Named(_)) if policy.as_ref()?.forwards_any_name() => {
+            Some("it resolves to an allowed address")
+        }
+        _ => None,
+    });
+    judge(policy.as_ref(), to, ports).map_err(|text| match doubt {
+        Some(doubt) => format!("{text}, unless {doubt}"),
+        None => text,
+    })
 }
 
 /// On a network that containers share without having been put there. A restricted task takes only
@@ -362,6 +382,7 @@ impl Swarm {
                 Party::Node(_) => Client::Local,
                 Party::Outside(Some(own)) if is_banned(own) => Client::Banned(own),
                 Party::Outside(own) => own.map_or(Client::Any, Client::At),
+                Party::Named(_) => Client::Any,
                 Party::Service(_) | Party::Container(_) => address.map_or(Client::Any, Client::At),
             };
             let dialled = Dialled {

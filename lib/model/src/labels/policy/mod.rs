@@ -10,6 +10,7 @@
 //! Rules only admit, so their order means nothing. `none` is the empty list.
 
 pub mod check;
+pub(super) mod domain;
 mod rule;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ pub mod unmatched;
 
 use alloc::{format, string::String, vec::Vec};
 
+pub use self::domain::{DomainPattern, has_domains, is_dns_name};
 pub use self::rule::{Identity, Party, Ports, Rule, Selector, digest, split_ports};
 use crate::types::{Annotations, Labels, NetworkSpec, NodeNetwork, ServiceSpec};
 
@@ -146,10 +148,15 @@ fn list(label: &str, text: &str, stack: &str, is_egress: bool) -> Result<Vec<Rul
         match &rule.selector {
             Selector::Service(_) | Selector::Stack(_) | Selector::Label(_) if is_egress => {
                 return Err(invalid(
-                    "expected outside, nodes, any, an address or a subnet: a service is protected by its own label swarm.policy.allow",
+                    "expected a DNS name, an address, a subnet, outside, nodes or any: a service is protected by its own label swarm.policy.allow",
                 ));
             }
             Selector::Nodes if !is_egress => return Err(invalid("nodes are always admitted")),
+            Selector::Domain(_) if !is_egress => {
+                return Err(invalid(
+                    "a DNS name works only in swarm.policy.egress: name a service, an address or a subnet",
+                ));
+            }
             Selector::Service(name) if !stack.is_empty() => rules.push(Rule {
                 selector: Selector::Service(format!("{stack}_{name}")),
                 ..rule.clone()
@@ -160,7 +167,8 @@ fn list(label: &str, text: &str, stack: &str, is_egress: bool) -> Result<Vec<Rul
             | Selector::Service(_)
             | Selector::Stack(_)
             | Selector::Label(_)
-            | Selector::Range(_) => {}
+            | Selector::Range(_)
+            | Selector::Domain(_) => {}
         }
         rules.push(rule);
     }
@@ -189,6 +197,12 @@ pub fn check_service(spec: &ServiceSpec) -> Result<(), InvalidPolicy> {
             labels,
             "on the network host: its packets bypass the data path",
         )?;
+    }
+    if has_domains(labels) && domain::bypasses_resolver(spec) {
+        return Err(InvalidPolicy::NoEffect(
+            EGRESS.into(),
+            "for DNS names with --dns and no network, because the tasks then bypass the resolver: add a network",
+        ));
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use core::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::DomainPattern;
 use crate::{labels::traffic, types::Protocol};
 
 /// Whom a rule names.
@@ -24,6 +25,8 @@ pub enum Selector {
     Label(u64),
     /// An address or a subnet. It does not select services.
     Range(IpNet),
+    /// The addresses that the service's lookups of these DNS names have returned.
+    Domain(DomainPattern),
 }
 
 /// What a rule admits of them.
@@ -77,6 +80,8 @@ pub enum Party<'a> {
     Node(Option<IpAddr>),
     /// Neither a container nor a node.
     Outside(Option<IpAddr>),
+    /// A server outside, by its DNS name in lower case.
+    Named(&'a str),
 }
 
 /// Stands for a label in assignments. Workers need not learn the labels of other nodes' services,
@@ -97,6 +102,9 @@ impl Selector {
         if let Ok(range) = traffic::source(text) {
             return Ok(Self::Range(range));
         }
+        if DomainPattern::is_meant(text) {
+            return DomainPattern::parse(text).map(Self::Domain);
+        }
         Ok(match (text, text.split_once('=')) {
             ("any", _) => Self::Any,
             ("outside", _) => Self::Outside,
@@ -115,9 +123,10 @@ impl Selector {
     /// Whether it names that party.
     pub fn selects(&self, party: Party<'_>) -> bool {
         match (self, party) {
-            (Self::Any, _) | (Self::Outside, Party::Outside(_)) | (Self::Nodes, Party::Node(_)) => {
-                true
-            }
+            (Self::Any, _)
+            | (Self::Outside, Party::Outside(_) | Party::Named(_))
+            | (Self::Nodes, Party::Node(_)) => true,
+            (Self::Domain(pattern), Party::Named(name)) => pattern.matches(name),
             (Self::Service(name), Party::Service(service)) => name == service.name,
             (Self::Stack(name), Party::Service(service)) => name == service.stack,
             (Self::Label(label), Party::Service(service)) => service.labels.contains(label),
@@ -185,6 +194,9 @@ impl Ports {
 pub fn split_ports(text: &str) -> Result<(&str, Ports), &'static str> {
     let (peer, ports) = match text.rsplit_once(':') {
         _ if traffic::source(text).is_ok() => return Ok((text, Ports::All)),
+        _ if text.contains("://") => {
+            return Err("expected a name with its port, as in api.example.com:443, and not a URL");
+        }
         Some((peer, ports)) if !text.ends_with(']') => {
             let expected = "expected ports like 80, 53/udp, 8000-8099/tcp or icmp after the colon";
             (peer, Ports::parse(ports).ok_or(expected)?)

@@ -128,7 +128,7 @@ fn a_rule_that_cannot_be_read_is_refused() {
         (ALLOW, "", "expected a service"),
         (ALLOW, ",", "expected a service"),
         (ALLOW, "web,none", "none stands alone"),
-        (ALLOW, "10.0.0.0/33", "expected a service"),
+        (ALLOW, "10.0.0.0/33", "a subnet like 10.0.0.0/8"),
         (ALLOW, "web:0", "expected ports"),
         (ALLOW, "web:90-80", "expected ports"),
         (ALLOW, "web:80/sctp", "expected ports"),

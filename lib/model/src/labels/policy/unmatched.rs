@@ -64,7 +64,11 @@ impl Review<'_> {
     fn warning(&self, rule: &Rule) -> Option<String> {
         let mut parties = self.identities.iter().copied().map(Party::Service);
         let hint = match &rule.selector {
-            Selector::Any | Selector::Outside | Selector::Nodes | Selector::Range(_) => None,
+            Selector::Any
+            | Selector::Outside
+            | Selector::Nodes
+            | Selector::Range(_)
+            | Selector::Domain(_) => None,
             selector if parties.any(|party| selector.selects(party)) => None,
             Selector::Service(name) if self.names().any(|it| it == name) => None,
             Selector::Service(name) => self.misread(name).or_else(|| self.missing(name)),
