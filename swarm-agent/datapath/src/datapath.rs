@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use swarm_abi::config::Config;
 use swarm_abi::conntrack::timeout::Expiry;
-use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
+use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, VerdictKey, names};
 use swarm_agent_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
 use swarm_model::{bans::BanPlan, types::Condition};
 
@@ -358,14 +358,22 @@ impl DataPath {
     /// Enforces these bans. Must be called periodically, because the wall clock may be set.
     pub fn apply_bans(&mut self, plan: &Arc<BanPlan>) -> Result<(), DataPathError> {
         let changed = self.bans.apply(plan);
+        if !matches!(changed, Ok(false)) {
+            self.invalidate_caches()?;
+        }
+        Ok(changed.map(drop)?)
+    }
+
+    /// Has the programs judge each flow again, after a change of the bans or the grants.
+    pub fn invalidate_caches(&mut self) -> Result<(), DataPathError> {
         // Generation 0 means that the maps have had no plan, and then nothing is cached.
-        if !matches!(changed, Ok(false)) && self.maps.meta()?.generation > 0 {
-            // The programs read the bans without a dependency on the stamp. Without this grace period,
-            // arm64 could cache the verdict of the old bans under the new stamp.
+        if self.maps.meta()?.generation > 0 {
+            // The programs read those maps without a dependency on the stamp. Without this grace
+            // period, arm64 could cache the old verdict under the new stamp.
             self.maps.wait_for_programs()?;
             self.maps.publish()?;
         }
-        Ok(changed.map(drop)?)
+        Ok(())
     }
 
     /// Has the sockets whose backend is gone send a segment, which the programs reply to with a
@@ -452,6 +460,11 @@ impl DataPath {
     /// The counters of the traffic matrix.
     pub fn edges(&self) -> Result<EdgeReading, DataPathError> {
         Ok(self.maps.edges()?)
+    }
+
+    /// The packets that policies have judged.
+    pub fn policy_verdicts(&self) -> Result<Vec<(VerdictKey, u64)>, DataPathError> {
+        Ok(self.maps.policy_verdicts()?)
     }
 
     /// Frees entries of the traffic matrix. `removed` gets their final values, also after a failure.

@@ -52,6 +52,7 @@ pub use maps::announcements::AnnouncementRing;
 pub use maps::bans::BanMaps;
 pub use maps::counters::Counters;
 pub use maps::flow_table::FlowTable;
+pub use maps::grants::{GrantError, GrantMaps};
 pub use maps::pressure::MapPressure;
 pub use maps::store::MapStore;
 pub use programs::links::AttachMode;

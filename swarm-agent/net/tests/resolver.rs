@@ -15,7 +15,8 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use swarm_agent_net::dns::{
-    NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers, SharedNames, Sockets,
+    EgressPolicy, NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers, SharedNames,
+    Sockets,
 };
 use swarm_agent_net::{Netlink, Netns, NetnsDir};
 
@@ -281,5 +282,23 @@ fn queries_that_wait_over_tcp_delay_no_other() {
 
 async fn start(namespace: Netns, names: Arc<SharedNames>, servers: Servers) -> Resolver {
     let sockets = Sockets::open(&namespace, None).await.unwrap();
-    Resolver::start(sockets, namespace, names, servers)
+    Resolver::start(sockets, namespace, names, servers, Arc::new(NoRules))
+}
+
+struct NoRules;
+
+impl EgressPolicy for NoRules {
+    fn applies_to(&self, _: &str) -> bool {
+        false
+    }
+
+    fn permits(&self, _: &str, _: &str) -> bool {
+        false
+    }
+
+    fn count_refusal(&self, _: &str, _: &str) {}
+
+    fn grant(&self, _: &str, _: &str, _: &[(std::net::IpAddr, u32)]) -> bool {
+        false
+    }
 }

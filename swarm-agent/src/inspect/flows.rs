@@ -42,6 +42,7 @@ impl Inspector {
             }
         }
         let (mut flows, policies) = (Flows::default(), self.names.policies());
+        let answers = self.observer.answers()?;
         for entry in self.observer.connections()? {
             let on = self.service(&entry, &ports);
             if is_probe(&entry)
@@ -50,7 +51,9 @@ impl Inspector {
                 continue;
             }
             if flows.rows.len() < limit {
-                let policy = self.names.verdict(&policies, &first_packet(&entry));
+                let policy = self
+                    .names
+                    .verdict(&policies, &answers, &first_packet(&entry));
                 flows.rows.push(Connection {
                     policy,
                     ..self.row(&entry, on)

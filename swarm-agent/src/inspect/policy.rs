@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use swarm_abi::{Addr, maps::FlowKey};
-use swarm_agent_core::datapath::Policies;
+use swarm_agent_core::datapath::{Answers, Policies};
 use swarm_agent_datapath::{DataPathError, Observer};
 use swarm_model::{agent_call::PolicyTraffic, assignments::Assignment, labels::policy::Party};
 
@@ -19,17 +19,23 @@ impl Names {
     pub(crate) fn policy_traffic(
         &self,
         observer: &Observer,
+        answers: &Answers,
     ) -> Result<Vec<PolicyTraffic>, DataPathError> {
         let (policies, counted) = (self.policies(), observer.policy_verdicts()?);
         let rows = counted
             .iter()
-            .filter_map(|(key, packets)| policies.describe(key, *packets));
+            .filter_map(|(key, packets)| policies.describe(key, *packets, answers));
         Ok(PolicyTraffic::sum(rows))
     }
 
     /// What a policy says about the first packet of a connection, if there is one. The packet's
     /// destination is the real backend.
-    pub(crate) fn verdict(&self, policies: &Policies<'_>, packet: &FlowKey) -> Option<String> {
+    pub(crate) fn verdict(
+        &self,
+        policies: &Policies<'_>,
+        answers: &Answers,
+        packet: &FlowKey,
+    ) -> Option<String> {
         let endpoint = |addr: Addr| self.endpoints.get(&(packet.vni, addr));
         let (from, port) = (
             endpoint(packet.src),
@@ -39,7 +45,7 @@ impl Names {
             return policies.explain_incoming(from.ok_or_else(|| packet.src.into()), to, port);
         }
         let (from, address) = (from?, IpAddr::from(packet.dst));
-        policies.explain_egress(from, port, || {
+        policies.explain_egress(from, port, answers, || {
             let is_peer = |it: &Assignment| {
                 matches!(it, Assignment::Peer(it) | Assignment::ThisNode(it)
                     if it.data_path_addr == address || it.addresses.contains(&address))

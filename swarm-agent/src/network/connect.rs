@@ -271,7 +271,8 @@ impl Network {
         };
         if let Some(entry) = lock(&self.endpoints).get_mut(owner) {
             (self.standby).serve(owner.name(), &sockets, dns.names.clone(), servers.clone());
-            let resolver = Resolver::start(sockets, namespace, dns.names, servers.clone());
+            let policy = Arc::clone(self.plane.domains());
+            let resolver = Resolver::start(sockets, namespace, dns.names, servers.clone(), policy);
             if let Some((former, _)) = entry.resolver.replace((resolver, servers)) {
                 tokio::spawn(former.drain());
             }

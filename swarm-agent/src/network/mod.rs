@@ -131,7 +131,7 @@ impl Network {
         standby: Standby,
         plugins: Plugins,
     ) -> io::Result<Self> {
-        let plane = DataPlane::start(options.datapath_verify_period())?;
+        let plane = DataPlane::start(options)?;
         let bans = Bans::open(StateDir::at(&options.state_dir), plane.clone());
         Ok(Self {
             bans: bans.map_err(io::Error::other)?,

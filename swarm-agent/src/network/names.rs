@@ -116,6 +116,8 @@ pub(crate) fn name_table(names: TaskNames) -> NameTable {
         preferred: records(names.preferred),
         networks: networks.collect(),
         is_confined: names.is_confined,
+        service: names.service.map(|it| it.to_string()).unwrap_or_default(),
+        search: names.search,
     }
 }
 

@@ -37,5 +37,8 @@ pub use maglev::{Weighting, maglev};
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NameChanges, NetworkNames, TaskNames, names, standalone_names};
 pub use plan::{Planner, plan};
-pub use policy::Policies;
+pub use policy::{
+    Answers, DomainRules, Grants, Lookup, MAX_ANSWERS, OpenServers, Policies, RefusedLookups,
+    Resolved,
+};
 pub use socket_lb::{SocketPhase, delays_drain, has_lost_backend};

@@ -34,6 +34,10 @@ pub struct TaskNames {
     pub networks: Vec<NetworkNames>,
     /// Whether its policy allows nothing outside. The host then forwards none of its queries.
     pub is_confined: bool,
+    /// Its service, whose rules by DNS name apply. `None` for a standalone container.
+    pub service: Option<ServiceId>,
+    /// Its `--dns-search` domains.
+    pub search: Vec<String>,
 }
 
 /// The names on one network of a task.
@@ -56,6 +60,8 @@ pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> 
     };
     let mut found = TaskNames {
         is_confined: is_confined(assignments, task),
+        service: Some(task.service.clone()),
+        search: task.spec.container.dns.search.clone(),
         ..TaskNames::default()
     };
     let mut of_stack = BTreeSet::new();
@@ -76,7 +82,7 @@ pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> 
 /// A change of labels replaces no task, so those of the service go before the task's copy.
 fn is_confined(assignments: &Assignments, task: &Task) -> bool {
     let labels = match assignments.get(&AssignmentKey::Service(task.service.clone())) {
-        Some(Assignment::Service(service)) => &service.labels,
+        Some(Assignment::Service(service)) => service.policy_labels(),
         Some(_) | None => &task.service_annotations.labels,
     };
     Policy::egress(labels).is_some_and(|policy| policy.rules.is_empty() && !policy.is_audited)

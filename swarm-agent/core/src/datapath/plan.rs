@@ -56,7 +56,7 @@ use super::{
     desired::{DesiredMaps, flag},
     endpoint_plan::{local_endpoints, remote_endpoint},
     facts::{HostNetwork, LocalFacts},
-    policy::plan_policies,
+    policy::{DomainRules, plan_policies},
     socket_lb::socket_lb_entries,
     standalone_plan,
     view::{View, is_same_task},
@@ -77,6 +77,7 @@ pub struct Planner {
     draft: Draft,
     tables: MaglevTables,
     identities: BTreeMap<ServiceId, u32>,
+    domain_rules: DomainRules,
     frontends: BTreeMap<ServiceOn, Frontends>,
     endpoints: EndpointEntries,
     members: Members,
@@ -107,6 +108,11 @@ impl Planner {
     /// The plan.
     pub const fn maps(&self) -> &DesiredMaps {
         &self.draft.maps
+    }
+
+    /// The rules by DNS name, whose grants are in no plan.
+    pub const fn domain_rules(&self) -> &DomainRules {
+        &self.domain_rules
     }
 
     /// Changes the plan. Returns the entries that may have changed, of which only the keys count,
@@ -160,6 +166,7 @@ impl Planner {
             }
         }
         self.identities = view.policies.identities();
+        self.domain_rules = view.policies.domain_rules();
         self.members = Members::new(view, &mut self.draft);
         self.endpoints = EndpointEntries::new(&mut self.draft);
         self.floating = Floating::new(view);

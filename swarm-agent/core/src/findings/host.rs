@@ -41,9 +41,14 @@ pub fn denials(edges: &[EdgeRow]) -> Vec<Denial> {
         Denial {
             source,
             destination,
+            ..Denial::default()
         }
     };
-    let mut all: Vec<Denial> = edges.iter().filter(is_denied).map(denial).collect();
+    bounded(edges.iter().filter(is_denied).map(denial).collect())
+}
+
+/// As many denials as a node reports.
+pub fn bounded(mut all: Vec<Denial>) -> Vec<Denial> {
     all.sort();
     all.dedup();
     // A service that scans ports must not hide the others.

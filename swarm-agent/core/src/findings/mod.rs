@@ -11,7 +11,7 @@ mod tests;
 mod tunnels;
 
 pub use health::{ProbeRecord, Space, full_disk, may_report_gone};
-pub use host::{DENIAL_WINDOW, denials, overdue_certificate};
+pub use host::{DENIAL_WINDOW, bounded, denials, overdue_certificate};
 pub use identity::{duplicate, unauthenticated};
 pub use leaderless::{unavailable, without_leader};
 pub use paths::{PathMonitor, Probe};

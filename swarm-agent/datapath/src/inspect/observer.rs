@@ -5,7 +5,7 @@ use std::path::Path;
 
 use swarm_abi::layout::PIN_DIRECTORY;
 use swarm_abi::maps::{EjectionKey, Mark, VerdictKey};
-use swarm_agent_core::datapath::DesiredMaps;
+use swarm_agent_core::datapath::{Answers, DesiredMaps};
 
 use crate::error::DataPathError;
 use crate::inspect::connections::{self, Connection};
@@ -55,6 +55,11 @@ impl Observer {
     /// The packets that policies have judged.
     pub fn policy_verdicts(&self) -> Result<Vec<(VerdictKey, u64)>, DataPathError> {
         Ok(self.maps.policy_verdicts()?)
+    }
+
+    /// The addresses that services with rules by DNS name have got for names.
+    pub fn answers(&self) -> Result<Answers, DataPathError> {
+        Ok(self.maps.answers()?)
     }
 
     /// The backends that this node has ejected.

@@ -13,6 +13,7 @@ use swarm_abi::maps::{
     ServiceStats, ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict, counter_index};
+use swarm_agent_core::datapath::Answers;
 
 use crate::bpf::{bpffs, syscall};
 use crate::error::{StoreError, failed, io_failed};
@@ -124,6 +125,13 @@ impl KernelMaps {
         let read = syscall::for_each_entry(self.hash_data(name)?.fd().as_fd(), add);
         read.map_err(|error| failed(name, "read")(MapError::IoError(error)))?;
         Ok(all)
+    }
+
+    /// The entries of [`names::DNS_ANSWERS`].
+    pub(crate) fn answers(&self) -> Result<Answers, StoreError> {
+        let read = syscall::entries(self.hash_data(names::DNS_ANSWERS)?.fd().as_fd());
+        let entries = read.map_err(io_failed(names::DNS_ANSWERS, "read"))?;
+        Ok(entries.into_iter().collect())
     }
 
     /// The backends that this node has ejected.

@@ -11,6 +11,7 @@ pub(crate) mod failing;
 #[cfg(test)]
 pub(crate) mod fake;
 pub mod flow_table;
+pub(crate) mod grants;
 pub mod kernel;
 
 pub(crate) mod pressure;

@@ -49,9 +49,14 @@ pub(crate) const CGROUP: [(&str, Call); 8] = [
     ("connect4", Call::Connect4),
     ("connect6", Call::Connect6),
 ];
-/// The maps that tell a policy who has begun a flow. An upgrade keeps them if their entries have the same
-/// size, so a change of an entry's meaning needs another size or name.
-const INHERITED: [&str; 2] = [names::POLICY_FLOWS, names::EDGE_FLOWS];
+/// The maps that tell a policy who has begun a flow, and what lookups have returned. An upgrade keeps
+/// them if their entries have the same size, so a change of an entry's meaning needs another size or name.
+const INHERITED: [&str; 4] = [
+    names::POLICY_FLOWS,
+    names::EDGE_FLOWS,
+    names::POLICY_GRANTS,
+    names::DNS_ANSWERS,
+];
 /// Before the fingerprint in the name of a program's pin.
 const PIN_PREFIX: &str = "program_";
 

@@ -10,9 +10,11 @@
 //! the port on which the server listens.
 //!
 //! Queries for the addresses of the swarm's names never leave the host. All other requests are
-//! forwarded as raw bytes, so that unknown record types work, too.
+//! forwarded as raw bytes, so that unknown record types work, too. With egress rules by DNS name,
+//! `egress` filters those, and grants the addresses of their replies.
 
 mod client;
+mod egress;
 pub mod etc_files;
 mod health;
 mod names;
@@ -21,6 +23,7 @@ mod server;
 mod sockets;
 mod upstream;
 
+pub use egress::{EgressPolicy, addresses};
 pub use names::{NameTable, Names, NetworkNames, SharedNames};
 pub use reply::{Decision, Transport, decide, refuse};
 pub use server::Resolver;

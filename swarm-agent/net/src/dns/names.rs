@@ -20,6 +20,10 @@ pub trait Names: Send + Sync + 'static {
     fn name_of(&self, address: IpAddr) -> Option<String>;
     /// Whether the task's policy forbids the outside, and with it the host's name servers.
     fn is_confined(&self) -> bool;
+    /// The identifier of the task's service. Empty for a standalone container.
+    fn service(&self) -> String;
+    /// The task's `--dns-search` domains.
+    fn search(&self) -> Vec<String>;
 }
 
 /// The names on one network.
@@ -44,6 +48,12 @@ pub struct NameTable {
     /// See [`Names::is_confined`].
     #[serde(default)]
     pub is_confined: bool,
+    /// See [`Names::service`].
+    #[serde(default)]
+    pub service: String,
+    /// See [`Names::search`].
+    #[serde(default)]
+    pub search: Vec<String>,
 }
 
 /// A table of names that can be changed while resolvers read it.
@@ -92,6 +102,14 @@ impl Names for NameTable {
 
     fn is_confined(&self) -> bool {
         self.is_confined
+    }
+
+    fn service(&self) -> String {
+        self.service.clone()
+    }
+
+    fn search(&self) -> Vec<String> {
+        self.search.clone()
     }
 }
 
@@ -144,6 +162,14 @@ impl Names for SharedNames {
     fn is_confined(&self) -> bool {
         self.read().is_confined
     }
+
+    fn service(&self) -> String {
+        self.read().service()
+    }
+
+    fn search(&self) -> Vec<String> {
+        self.read().search()
+    }
 }
 
 #[cfg(test)]
@@ -177,7 +203,7 @@ mod tests {
         NameTable {
             preferred: [("cache".to_owned(), vec![ip("10.0.2.9")])].into(),
             networks: vec![front, back],
-            is_confined: false,
+            ..NameTable::default()
         }
     }
 

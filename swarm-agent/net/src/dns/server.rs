@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::client::{read_frame, write_frame};
+use super::egress::{self, EgressPolicy};
 use super::names::Names;
 use super::reply::{Decision, Transport, decide, refuse};
 use super::sockets::Sockets;
@@ -50,6 +51,7 @@ struct Service {
     owner: String,
     names: Arc<dyn Names>,
     upstreams: Upstreams,
+    policy: Arc<dyn EgressPolicy>,
     /// Once it is cancelled, no further query is read.
     draining: CancellationToken,
 }
@@ -61,12 +63,14 @@ impl Resolver {
         namespace: Netns,
         names: Arc<dyn Names>,
         servers: Servers,
+        policy: Arc<dyn EgressPolicy>,
     ) -> Self {
         let draining = CancellationToken::new();
         let service = Arc::new(Service {
             owner: namespace.name().to_owned(),
             names,
             upstreams: Upstreams::new(servers, namespace),
+            policy,
             draining: draining.clone(),
         });
         let mut loops = JoinSet::new();
@@ -114,9 +118,38 @@ impl Service {
         if self.upstreams.are_of_host() && self.names.is_confined() {
             return refuse(request, ResponseCode::ServFail);
         }
-        match self.upstreams.query(request, transport).await {
-            Some(reply) => Decision::Reply(reply),
-            None => refuse(request, ResponseCode::ServFail),
+        let service = self.names.service();
+        let mut name = None;
+        if self.policy.applies_to(&service) {
+            name = egress::question(request);
+            let text = name.as_ref().map(egress::text).unwrap_or_default();
+            if !self.policy.permits(&service, &text) {
+                self.count_refusal(&service, &text);
+                // REFUSED would end musl's search list.
+                return refuse(request, ResponseCode::NXDomain);
+            }
+        }
+        let reply = self.upstreams.query(request, transport).await;
+        // The first rule may have come while the query was under way.
+        let name = name
+            .or_else(|| (self.policy.applies_to(&service)).then(|| egress::question(request))?);
+        let is_granted = |reply: &Vec<u8>| {
+            name.is_none_or(|name| {
+                let addresses = egress::addresses(reply, &name);
+                (self.policy).grant(&service, &egress::text(&name), &addresses)
+            })
+        };
+        (reply.filter(is_granted))
+            .map_or_else(|| refuse(request, ResponseCode::ServFail), Decision::Reply)
+    }
+
+    fn count_refusal(&self, service: &str, name: &str) {
+        let mut search = self.names.search();
+        if search.is_empty() {
+            search = self.upstreams.search();
+        }
+        if egress::is_reported(name, &search) {
+            self.policy.count_refusal(service, name);
         }
     }
 }

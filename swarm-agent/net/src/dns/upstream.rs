@@ -136,6 +136,14 @@ impl Upstreams {
         matches!(self.servers, Servers::OfHost(_))
     }
 
+    /// The host's search domains, if its servers are queried.
+    pub(super) fn search(&self) -> Vec<String> {
+        match &self.servers {
+            Servers::OfHost(file) => ResolvConf::read(file).search,
+            Servers::OfTask(_) => Vec::new(),
+        }
+    }
+
     /// Whether the task's routes of this moment permit a query. A VPN client changes them.
     async fn is_routed(&self, server: IpAddr) -> bool {
         let Some(task) = self.task.as_ref().filter(|_| self.are_of_host()) else {

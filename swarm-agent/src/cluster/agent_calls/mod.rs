@@ -145,9 +145,16 @@ impl CallHandler {
             }
             AgentRequest::Policy => {
                 let rows = self
-                    .read(|maps| Ok(maps.names.policy_traffic(&maps.observer)?))
+                    .read(|maps| {
+                        Ok(maps
+                            .names
+                            .policy_traffic(&maps.observer, &maps.observer.answers()?)?)
+                    })
                     .await?;
-                rows.into_iter().map(ReplyItem::Policy).collect()
+                rows.into_iter()
+                    .chain(self.plane.domains().refusals())
+                    .map(ReplyItem::Policy)
+                    .collect()
             }
             AgentRequest::Matrix(query) => {
                 let traffic = self.plane.traffic().await?;

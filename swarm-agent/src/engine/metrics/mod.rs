@@ -105,7 +105,7 @@ fn read(
         observer.counters()?,
         observer.map_usage()?,
         backends.collect(),
-        directory.policy_traffic(&observer)?,
+        directory.policy_traffic(&observer, &swarm_agent_core::datapath::Answers::default())?,
     ))
 }
 

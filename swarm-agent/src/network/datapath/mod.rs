@@ -2,6 +2,7 @@
 //! so a [`thread`] makes them. It lives as long as the agent, and has programs from
 //! [`DataPlane::load`] to [`DataPlane::unload`].
 
+mod domains;
 mod thread;
 mod traffic;
 
@@ -13,7 +14,6 @@ use std::{
         Arc,
         mpsc::{Sender, channel},
     },
-    time::Duration,
 };
 
 use swarm_agent_core::{
@@ -32,9 +32,10 @@ use swarm_model::{
 use tokio::sync::{oneshot, watch};
 use tracing::debug;
 
+pub(crate) use self::domains::Domains;
 use self::traffic::{NewNames, Traffic};
 use super::lock;
-use crate::host::findings::Findings;
+use crate::{config::Options, host::findings::Findings};
 
 /// Why the kernel's maps were not programmed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -110,6 +111,7 @@ enum Request {
 pub(crate) struct DataPlane {
     requests: Sender<Request>,
     outputs: Outputs,
+    domains: Arc<Domains>,
 }
 
 /// What the thread publishes, and the bans and names that it reads.
@@ -128,13 +130,18 @@ struct Outputs {
 
 impl DataPlane {
     /// Starts the thread. Nothing is loaded yet.
-    pub(crate) fn start(verify_period: Duration) -> io::Result<Self> {
+    pub(crate) fn start(options: &Options) -> io::Result<Self> {
+        let verify_period = options.datapath_verify_period();
         let (requests, inbox) = channel();
-        let outputs = Outputs::default();
-        let published = outputs.clone();
-        let work = move || thread::run(&inbox, &published, verify_period);
+        let (outputs, domains) = (Outputs::default(), Arc::new(Domains::open(options)));
+        let (published, shared) = (outputs.clone(), Arc::clone(&domains));
+        let work = move || thread::run(&inbox, &published, &shared, verify_period);
         swarm_loops::spawn_thread("data-plane", work)?;
-        Ok(Self { requests, outputs })
+        Ok(Self {
+            requests,
+            outputs,
+            domains,
+        })
     }
 
     /// Loads and attaches the programs. Those that run already are replaced in place: maps,
@@ -146,6 +153,11 @@ impl DataPlane {
     ) -> Result<(), DataPlaneError> {
         self.call(|reply| Request::Load(Box::new((config, facts)), reply))
             .await
+    }
+
+    /// The egress rules by DNS name, for the resolvers.
+    pub(crate) const fn domains(&self) -> &Arc<Domains> {
+        &self.domains
     }
 
     /// What operators should know about the data plane, a sentence each.
@@ -353,6 +365,10 @@ impl DataPlane {
             }
         });
         let outputs = Outputs::default();
-        Self { requests, outputs }
+        Self {
+            requests,
+            outputs,
+            domains: Arc::new(Domains::at("".into(), "".into())),
+        }
     }
 }

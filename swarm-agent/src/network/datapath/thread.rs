@@ -12,8 +12,8 @@ use std::{
 
 use swarm_agent_core::{
     datapath::{
-        DesiredMaps, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule, Owner,
-        Planner, ejected_tasks, plan,
+        DesiredMaps, DomainRules, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule,
+        Owner, Planner, ejected_tasks, plan,
     },
     network_encryption::Needs,
     network_test::Fixture,
@@ -26,16 +26,21 @@ use swarm_model::{
 use tracing::{error, warn};
 
 use super::{
-    Attached, Change, DataPlaneError, Outputs, Reply, Request, lock, respond,
+    Attached, Change, DataPlaneError, Domains, Outputs, Reply, Request, lock, respond,
     traffic::{Recorder, Traffic},
 };
 
 /// Serves requests until all handles are dropped. This loop has those without loaded programs.
-pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: Duration) {
+pub(super) fn run(
+    inbox: &Receiver<Request>,
+    outputs: &Outputs,
+    domains: &Arc<Domains>,
+    verify_period: Duration,
+) {
     let mut known: BTreeMap<Owner, Attached> = BTreeMap::new();
     for request in inbox {
         match request {
-            Request::Load(settings, reply) => match Plane::open(*settings, outputs) {
+            Request::Load(settings, reply) => match Plane::open(*settings, outputs, domains) {
                 Ok(mut plane) => {
                     plane.adopt(std::mem::take(&mut known));
                     plane.keep_bans();
@@ -87,6 +92,9 @@ struct Plane {
     is_sweep_due: bool,
     /// Why the maps lack bans.
     ban_failure: Option<String>,
+    domains: Arc<Domains>,
+    /// Whether the grants follow the rules in `domains`.
+    has_grants: bool,
     outputs: Outputs,
 }
 
@@ -94,8 +102,10 @@ impl Plane {
     fn open(
         (config, facts): (DataPathConfig, LocalFacts),
         outputs: &Outputs,
+        domains: &Arc<Domains>,
     ) -> Result<Self, DataPathError> {
         let datapath = DataPath::open(config)?;
+        domains.close();
         Ok(Self {
             recorder: Recorder::start(&datapath, Arc::clone(&outputs.container_names))?,
             datapath,
@@ -108,6 +118,8 @@ impl Plane {
             crowded: Vec::new(),
             is_sweep_due: false,
             ban_failure: None,
+            domains: Arc::clone(domains),
+            has_grants: false,
             outputs: outputs.clone(),
         })
     }
@@ -144,7 +156,12 @@ impl Plane {
         (self.outputs.findings).update(|found| found.denials.clear());
         self.outputs.gro.send_replace(None);
         self.outputs.needs.send_replace(Needs::default());
-        self.datapath.destroy().map_err(|error| kernel(&error))
+        let followed = self.domains.follow(&DomainRules::default());
+        self.domains.close();
+        self.datapath
+            .destroy()
+            .and(followed.map_err(Into::into))
+            .map_err(|error| kernel(&error))
     }
 
     /// Returns when the programs are unloaded, or all handles are dropped.
@@ -201,6 +218,11 @@ impl Plane {
                 if let Err(error) = self.datapath.end_abandoned_watch() {
                     warn!(%error, "cannot turn off an abandoned trace; the programs keep writing events");
                 }
+                if self.has_grants
+                    && let Err(error) = self.domains.sweep()
+                {
+                    warn!(%error, "cannot sweep the grants of rules by DNS name; expired ones stay");
+                }
                 self.keep_bans(); // and the warnings
             }
             MaintenanceJob::ReportEjections => self.report_ejections(),
@@ -221,7 +243,10 @@ impl Plane {
             warn!(%error, "cannot sample the traffic matrix; idle edges stay in the maps");
         }
         let denials = self.recorder.denials();
+        let verdicts = (!denials.is_empty()).then(|| self.datapath.policy_verdicts().ok());
+        let denials = (self.domains).denials(denials, &verdicts.flatten().unwrap_or_default());
         (self.outputs.findings).update(|found| found.denials = denials);
+        self.warn();
     }
 
     fn traffic(&mut self) -> Result<Traffic, DataPlaneError> {
@@ -334,7 +359,10 @@ impl Plane {
             return Ok(());
         };
         let touched = self.planner.update(assignments, &self.facts);
-        let maps = self.planner.maps();
+        let (maps, rules) = (self.planner.maps(), self.planner.domain_rules());
+        self.has_grants &= touched.is_some() || self.domains.has(rules);
+        // A failure here must not keep the rest of the plan from the maps.
+        let extended = (!self.has_grants).then(|| self.domains.follow(rules));
         let report = if self.tests.is_empty() {
             self.datapath.update(maps, touched.as_ref())
         } else {
@@ -348,6 +376,13 @@ impl Plane {
             (self.outputs.tunnels).send_replace(self.facts.secure.keys().cloned().collect());
             let gro = Some(self.planner.maps().may_use_gro());
             (self.outputs.gro).send_if_modified(|known| std::mem::replace(known, gro) != gro);
+        }
+        if let Some(extended) = extended {
+            if self.domains.sweep()? {
+                self.datapath.invalidate_caches()?;
+            }
+            extended?;
+            self.has_grants = true;
         }
         Ok(())
     }
@@ -383,7 +418,8 @@ impl Plane {
         let crowded = crowded.map(|it| Condition::new(ConditionKind::MapFull, it.to_string()));
         let others = warnings.into_iter().map(Condition::other);
         let conntrack = self.datapath.conntrack_conditions().iter().cloned();
-        let warnings: Vec<Condition> = crowded.chain(conntrack).chain(others).collect();
+        let of_maps = crowded.chain(conntrack).chain(self.domains.conditions());
+        let warnings: Vec<Condition> = of_maps.chain(others).collect();
         self.outputs.warnings.send_if_modified(|known| {
             let is_new = *known != warnings;
             if is_new {

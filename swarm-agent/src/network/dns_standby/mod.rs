@@ -202,6 +202,8 @@ fn spawn(options: &Options) -> io::Result<(Child, OwnedFd)> {
     let process = Command::new(swarm_executor_base::sys::own_binary::path())
         .arg("--run-dir")
         .arg(&options.run_dir)
+        .arg("--bpffs")
+        .arg(&options.bpffs)
         .args(["--log", &options.log, "dns-standby"])
         .process_group(0)
         .stdin(stdin)

@@ -1,6 +1,6 @@
 //! The standby resolver's process.
 
-use std::{collections::BTreeMap, fs, io, os::fd::OwnedFd, path::Path};
+use std::{collections::BTreeMap, fs, io, os::fd::OwnedFd, path::Path, sync::Arc};
 
 use futures::future::join_all;
 use swarm_agent_net::{
@@ -15,7 +15,7 @@ use super::{
     channel::{self, Inherited},
     dismiss, dismissal_socket, handover_socket, names_dir,
 };
-use crate::config::Options;
+use crate::{config::Options, network::datapath::Domains};
 
 /// Holds the sockets that its agent passes until that has ended, and then serves on them until the
 /// next agent dismisses it.
@@ -39,7 +39,7 @@ async fn take_over(
         return Ok(()); // the agent has ended before it had a container
     }
     let namespaces = NetnsDir::open(options.namespaces_dir())?;
-    let resolvers = start_resolvers(&namespaces, states, inherited).await;
+    let resolvers = start_resolvers(&namespaces, states, inherited, Domains::open(options)).await;
     // An earlier standby is there if the agent was killed before it could dismiss it.
     let socket = dismissal_socket(&options.run_dir);
     dismiss(&socket).await?;
@@ -94,8 +94,9 @@ async fn start_resolvers(
     namespaces: &NetnsDir,
     states: BTreeMap<String, ResolverState>,
     mut inherited: Inherited,
+    domains: Domains,
 ) -> BTreeMap<String, Resolver> {
-    let mut resolvers = BTreeMap::new();
+    let (mut resolvers, domains) = (BTreeMap::new(), Arc::new(domains));
     for (name, ResolverState { servers, names }) in states {
         // A task may have ended in the last moments of the agent.
         let Ok(Some(namespace)) = namespaces.find(&name) else {
@@ -103,7 +104,11 @@ async fn start_resolvers(
         };
         match Sockets::open(&namespace, inherited.remove(&name)).await {
             Ok(sockets) => {
-                resolvers.insert(name, Resolver::start(sockets, namespace, names, servers));
+                let policy = Arc::clone(&domains);
+                resolvers.insert(
+                    name,
+                    Resolver::start(sockets, namespace, names, servers, policy),
+                );
             }
             Err(error) => warn!(name, %error, "cannot open a task's resolver"),
         }

@@ -7,8 +7,8 @@ use swarm_abi::{
     allow_list::AllowedKey,
     hdr::ipproto,
     maps::{
-        PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, RULE_AUDITED, RangeValue, RuleKey,
-        RuleValue, Traffic,
+        PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, RULE_AUDITED, RULE_HAS_GRANTS, RangeValue,
+        RuleKey, RuleValue, Traffic,
     },
 };
 use swarm_model::{
@@ -18,7 +18,10 @@ use swarm_model::{
 };
 
 use super::{Policies, RANGES, rule_number};
-use crate::datapath::{desired::DesiredMaps, numbers::numbers_in};
+use crate::datapath::{
+    desired::{DesiredMaps, flag},
+    numbers::numbers_in,
+};
 
 /// Adds the rules of all policies.
 pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut DesiredMaps) {
@@ -39,8 +42,10 @@ pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut Des
                 admit(peer, rule.ports, rule_number(&rule.name));
             }
         }
-        if policy.is_audited {
-            admit(PEER_AUDIT, Ports::All, RULE_AUDITED);
+        let otherwise = flag(policy.is_audited, RULE_AUDITED)
+            | flag(policy.domains().next().is_some(), RULE_HAS_GRANTS);
+        if otherwise != 0 {
+            admit(PEER_AUDIT, Ports::All, otherwise);
         }
     }
 }
@@ -88,6 +93,7 @@ fn peers(services: &Selected<'_>, ranges: &BTreeMap<IpNet, u32>, selector: &Sele
         Selector::Any => vec![PEER_ANY],
         Selector::Outside => vec![PEER_OUTSIDE],
         Selector::Nodes => vec![PEER_NODES],
+        Selector::Domain(_) => Vec::new(), // the resolver writes its grants
         Selector::Range(outer) => {
             let inside = ranges
                 .range(outer..)
@@ -101,7 +107,7 @@ fn peers(services: &Selected<'_>, ranges: &BTreeMap<IpNet, u32>, selector: &Sele
 }
 
 /// The prefixes that make up these ports.
-fn keys(policy: u32, peer: u32, ports: Ports) -> Vec<RuleKey> {
+pub(super) fn keys(policy: u32, peer: u32, ports: Ports) -> Vec<RuleKey> {
     let key = |prefix_len, proto, port: u16| RuleKey {
         prefix_len,
         traffic: Traffic {

@@ -1,8 +1,13 @@
 //! The policies of a node, with the numbers by which the programs know them and their peers. All of
 //! it follows from the assignments, so reports can turn the numbers back into names.
 
+mod answers;
+#[cfg(test)]
+mod domain_tests;
+mod domains;
 mod edges;
 mod entries;
+mod refusals;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -10,7 +15,7 @@ mod tests;
 use alloc::collections::BTreeMap;
 use core::ops::RangeInclusive;
 
-use swarm_abi::maps::{FIRST_PEER, PEER_UNKNOWN, RULE_AUDITED};
+use swarm_abi::maps::{FIRST_PEER, FIRST_RULE, PEER_UNKNOWN};
 use swarm_model::{
     assignments::{self, Assignment, Assignments, ServiceInfo},
     hash,
@@ -19,6 +24,11 @@ use swarm_model::{
     types::{Network, PublishMode},
 };
 
+pub use self::{
+    answers::{Answers, Grants, MAX_ANSWERS, OpenServers, Resolved},
+    domains::{DomainRules, Lookup},
+    refusals::RefusedLookups,
+};
 pub(super) use self::{edges::End, entries::plan_policies};
 use super::numbers::{LISTS, numbers_in};
 
@@ -178,14 +188,12 @@ fn protected(service: &ServiceInfo) -> Protected<'_> {
     Protected {
         name: &service.name,
         stack: &service.stack,
-        labels: &service.labels,
+        labels: service.policy_labels(),
     }
 }
 
 /// The number of the rule with this name. It only serves reports, so two may have the same.
 fn rule_number(name: &str) -> u32 {
     let bits = hash::mix(hash::of_bytes(&[name.as_bytes()])) >> 32;
-    u32::try_from(bits)
-        .unwrap_or_default()
-        .max(RULE_AUDITED + 1)
+    u32::try_from(bits).unwrap_or_default().max(FIRST_RULE)
 }

@@ -3,6 +3,7 @@
 use alloc::{
     format,
     string::{String, ToString as _},
+    vec::Vec,
 };
 use core::net::IpAddr;
 
@@ -18,10 +19,10 @@ use swarm_model::{
     types::Protocol,
 };
 
-use super::{Policies, Scope, rule_number};
+use super::{Answers, Policies, Scope, rule_number};
 
 /// The name of an IP protocol that rules can name, and a port of it as they do.
-fn ports(proto: u8, port: u16) -> (String, Ports) {
+pub(super) fn ports(proto: u8, port: u16) -> (String, Ports) {
     match proto {
         ipproto::TCP => ("tcp".into(), Ports::single(Protocol::Tcp, port)),
         ipproto::UDP => ("udp".into(), Ports::single(Protocol::Udp, port)),
@@ -77,7 +78,12 @@ impl Policies<'_> {
     }
 
     /// What the programs have counted under a key. `None` if its policy or its rule is gone.
-    pub fn describe(&self, key: &VerdictKey, packets: u64) -> Option<PolicyTraffic> {
+    pub fn describe(
+        &self,
+        key: &VerdictKey,
+        packets: u64,
+        answers: &Answers,
+    ) -> Option<PolicyTraffic> {
         let traffic = &key.traffic;
         let verdict = match key.rule {
             RULE_DENIED => Verdict::Denied,
@@ -89,15 +95,17 @@ impl Policies<'_> {
         } else {
             key.addr.to_string()
         };
-        let (source, destination, is_egress) = match self.with_number(traffic.policy)?.0 {
-            Scope::Incoming(service, _) => (peer, self.name(service), false),
-            Scope::Egress(service) => (self.name(Some(service)), peer, true),
+        let scope = self.with_number(traffic.policy)?.0;
+        let (source, destination, names) = match scope {
+            Scope::Incoming(service, _) => (peer, self.name(service), Vec::new()),
+            Scope::Egress(id) => (self.name(Some(id)), peer, answers.names(id, key.addr)),
         };
         let port = u16::from_be(traffic.port_be);
         Some(PolicyTraffic {
             source,
             destination,
-            is_egress,
+            names,
+            is_egress: matches!(scope, Scope::Egress(_)),
             protocol: ports(traffic.proto, port).0,
             port,
             verdict: verdict.name().into(),
@@ -131,9 +139,21 @@ impl Policies<'_> {
         &self,
         from: &EndpointInfo,
         (proto, port): (u8, u16),
+        answers: &Answers,
         to: impl FnOnce() -> Party<'static>,
     ) -> Option<String> {
-        let policy = self.policy(Scope::Egress(from.service.as_ref()?))?;
-        Some(policy.judge(to(), ports(proto, port).1).to_string())
+        let service = from.service.as_ref()?;
+        let (policy, to) = (self.policy(Scope::Egress(service))?, to());
+        let names = match to {
+            Party::Outside(Some(address)) => answers.names(service, address.into()),
+            Party::Outside(None)
+            | Party::Named(_)
+            | Party::Service(_)
+            | Party::Container(_)
+            | Party::Node(_) => Vec::new(),
+        };
+        let parties = core::iter::once(to).chain(names.iter().map(|it| Party::Named(it)));
+        let verdicts = parties.map(|party| policy.judge(party, ports(proto, port).1));
+        Some(verdicts.min_by_key(|it| it.rule().is_empty())?.to_string())
     }
 }

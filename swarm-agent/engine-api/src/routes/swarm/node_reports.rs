@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::{Extension, extract::State};
 use serde::Serialize;
 use swarm_api::{
     swarm::extensions::volume_home::hostname,
@@ -10,12 +10,13 @@ use swarm_api::{
 };
 use swarm_model::{
     agent_call::{AgentRequest, ReplyItem},
-    types::{Node, NodeState},
+    types::{Node, NodeState, UserRole},
 };
 
 use super::all_nodes;
 use crate::{
     Api,
+    access::Caller,
     http::{
         error::ApiError,
         request::{HandlerResult, Query, ok},
@@ -59,9 +60,21 @@ pub(crate) async fn drops(State(api): State<Api>, query: Query) -> HandlerResult
     report(&api, nodes, &AgentRequest::Drops, rows_of!(Drops)).await
 }
 
-pub(crate) async fn policy(State(api): State<Api>, query: Query) -> HandlerResult {
+/// A name that a task has queried can carry data.
+pub(crate) async fn policy(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> HandlerResult {
     let nodes = selected(&api, &query).await?;
-    report(&api, nodes, &AgentRequest::Policy, rows_of!(Policy)).await
+    let row_of = |item| {
+        let ReplyItem::Policy(mut row) = item else {
+            return None;
+        };
+        row.names.retain(|_| caller.role == UserRole::Admin);
+        Some(row)
+    };
+    report(&api, nodes, &AgentRequest::Policy, row_of).await
 }
 
 pub(crate) async fn verify(State(api): State<Api>, query: Query) -> HandlerResult {
@@ -94,7 +107,7 @@ async fn report<T: Serialize>(
     api: &Api,
     nodes: Vec<Node>,
     request: &AgentRequest,
-    row_of: fn(ReplyItem) -> Option<T>,
+    row_of: impl Fn(ReplyItem) -> Option<T>,
 ) -> HandlerResult {
     let Replies { items, failures } = all_nodes::call(api, nodes, request, None).await;
     let (mut rows, mut omitted) = (Vec::new(), 0_u64);

@@ -7,7 +7,11 @@ use swarm_api::{
     swarm::extensions::problem::{Problems, Status},
     system::facts::MembershipState,
 };
-use swarm_model::{error::ControlError, requests::Findings};
+use swarm_model::{
+    error::ControlError,
+    requests::{Findings, ProblemKind},
+    types::UserRole,
+};
 
 use crate::{
     Api,
@@ -31,6 +35,10 @@ async fn shown(api: &Api, caller: &Caller) -> Result<Status, ApiError> {
     let mut found = current(api).await?;
     for problem in &mut found.problems {
         caller.withhold_output(&mut problem.cause);
+        // The names that a task has queried can carry data.
+        if problem.kind == ProblemKind::PolicyDenied.name() && caller.role != UserRole::Admin {
+            problem.cause.clone_from(&problem.public_cause);
+        }
     }
     Ok(Status::from_core(found, |id| caller.may_read_all(id)))
 }

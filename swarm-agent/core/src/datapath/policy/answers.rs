@@ -1,0 +1,218 @@
+//! The addresses that services have got for DNS names. The grants follow from these and the rules,
+//! so a new rule covers earlier lookups, and a removed one takes only its own grants along.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
+use core::{net::IpAddr, time::Duration};
+
+use swarm_abi::{
+    Addr,
+    maps::{Answer, AnswerKey, AnswerValue, GrantKey, GrantValue},
+};
+use swarm_model::{hash, id::ServiceId};
+
+use super::domains::{DomainRules, ServiceRules};
+
+/// The most answers of one service on a node.
+pub const MAX_ANSWERS: usize = 4096;
+/// How many of them an eviction leaves. It reads all flows, so it makes room for many lookups.
+const KEPT_ANSWERS: usize = MAX_ANSWERS / 4 * 3;
+/// How long an answer outlasts its last use. Many clients ignore the TTL.
+const IDLE_S: u32 = 3600;
+
+/// Entries of `policy_grants`.
+pub type Grants = BTreeMap<GrantKey, GrantValue>;
+/// The servers to which a connection is open, each with the egress policy of its client.
+pub type OpenServers = BTreeSet<(u32, Addr)>;
+
+/// The entries of `dns_answers`, by service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Answers(BTreeMap<[u8; 8], BTreeMap<AnswerKey, AnswerValue>>);
+
+/// An address in a DNS reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Resolved<'a> {
+    /// The name that was queried.
+    pub name: &'a str,
+    /// An IPv4-mapped address counts as IPv4.
+    pub address: IpAddr,
+    /// The record's TTL.
+    pub ttl_s: u32,
+}
+
+fn service_key(service: &ServiceId) -> [u8; 8] {
+    hash::of_bytes(&[service.as_str().as_bytes()]).to_be_bytes()
+}
+
+fn name_of(value: &AnswerValue) -> &str {
+    let name = value.name.split(|byte| *byte == 0).next();
+    name.and_then(|it| str::from_utf8(it).ok()).unwrap_or("")
+}
+
+impl FromIterator<(AnswerKey, AnswerValue)> for Answers {
+    fn from_iter<I: IntoIterator<Item = (AnswerKey, AnswerValue)>>(entries: I) -> Self {
+        let mut all = Self::default();
+        (entries.into_iter()).for_each(|(key, value)| all.insert(key, value));
+        all
+    }
+}
+
+impl DomainRules {
+    /// The entries of both maps for an address that a service gets now.
+    pub fn entries(
+        &self,
+        service: &ServiceId,
+        resolved: Resolved<'_>,
+        now: Duration,
+    ) -> ((AnswerKey, AnswerValue), Vec<(GrantKey, GrantValue)>) {
+        let (name, address) = (resolved.name, resolved.address.to_canonical());
+        let now_s = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);
+        let key = AnswerKey {
+            prefix_len: Answer::BITS,
+            answer: Answer {
+                service: service_key(service),
+                addr: address.into(),
+                name_hash: hash::of_bytes(&[name.as_bytes()]).to_be_bytes(),
+            },
+        };
+        let mut value = AnswerValue {
+            resolved_s: now_s,
+            resolved_ns: now.subsec_nanos(),
+            ttl_s: resolved.ttl_s,
+            name: [0; 256],
+        };
+        (value.name.iter_mut().zip(name.bytes())).for_each(|(place, byte)| *place = byte);
+        let rules = self.services.get(service);
+        let grants = rules.map(|it| self.grants(it, (name, address), now_s));
+        ((key, value), grants.unwrap_or_default())
+    }
+}
+
+impl Answers {
+    /// Adds or renews an answer.
+    pub fn insert(&mut self, key: AnswerKey, value: AnswerValue) {
+        let own = self.0.entry(key.answer.service).or_default();
+        own.insert(key, value);
+    }
+
+    /// Removes an answer.
+    pub fn remove(&mut self, key: &AnswerKey) {
+        if let Some(own) = self.0.get_mut(&key.answer.service) {
+            own.remove(key);
+        }
+    }
+
+    /// Whether an answer fits within [`MAX_ANSWERS`].
+    pub fn has_room_for(&self, key: &AnswerKey) -> bool {
+        let own = self.0.get(&key.answer.service);
+        own.is_none_or(|own| own.len() < MAX_ANSWERS || own.contains_key(key))
+    }
+
+    fn of(&self, service: &ServiceId) -> impl Iterator<Item = (&AnswerKey, &AnswerValue)> {
+        self.0.get(&service_key(service)).into_iter().flatten()
+    }
+
+    /// The names for which a service has got an address.
+    pub fn names(&self, service: &ServiceId, addr: Addr) -> Vec<String> {
+        let service = service_key(service);
+        let key = |name_hash| AnswerKey {
+            prefix_len: Answer::BITS,
+            answer: Answer {
+                service,
+                addr,
+                name_hash,
+            },
+        };
+        let own = self.0.get(&service).into_iter();
+        let found = own.flat_map(|it| it.range(key([0; 8])..=key([u8::MAX; 8])));
+        let names: BTreeSet<&str> = found.map(|(_, value)| name_of(value)).collect();
+        names.into_iter().map(String::from).collect()
+    }
+
+    /// The grants of one service, or of all, as if they were used now.
+    pub fn grants(&self, rules: &DomainRules, only: Option<&ServiceId>, now_s: u32) -> Grants {
+        let mut all = Grants::new();
+        let services = rules.services.iter();
+        for (id, own) in services.filter(|it| only.is_none_or(|only| it.0 == only)) {
+            for (key, value) in self.of(id) {
+                all.extend(rules.grants(own, (name_of(value), key.answer.addr.into()), now_s));
+            }
+        }
+        all
+    }
+
+    /// The answers of services without rules by name, and those that are unused and past their TTL,
+    /// with the server of each. An audit keeps its other answers, to name its addresses days later.
+    pub fn expired(
+        &self,
+        rules: &DomainRules,
+        present: &Grants,
+        now_s: u32,
+    ) -> Vec<(AnswerKey, (u32, Addr))> {
+        let known: BTreeSet<_> = rules.services.keys().map(service_key).collect();
+        let orphans = self.0.iter().filter(|it| !known.contains(it.0));
+        let orphans = orphans.flat_map(|it| it.1.keys());
+        let mut all: Vec<_> = orphans.map(|key| (*key, (0, Addr::NONE))).collect();
+        let uses = last_uses(present);
+        for (id, own) in &rules.services {
+            for (key, value) in self.of(id) {
+                let used_s = last_use(own, &uses, key, value);
+                let idle_until = used_s.unwrap_or(value.resolved_s).saturating_add(IDLE_S);
+                let until_s = idle_until.max(value.resolved_s.saturating_add(value.ttl_s));
+                if until_s < now_s && (used_s.is_some() || !own.policy.is_audited) {
+                    all.push((*key, (own.source.number, key.answer.addr)));
+                }
+            }
+        }
+        all
+    }
+
+    /// The answers that a full service loses: first those that grant nothing, then those that have
+    /// been unused longest. None of them has an open connection.
+    pub fn evicted(
+        &self,
+        (rules, service): (&DomainRules, &ServiceId),
+        present: &Grants,
+        open: &OpenServers,
+    ) -> Vec<AnswerKey> {
+        let Some(own) = rules.services.get(service) else {
+            return Vec::new();
+        };
+        let uses = last_uses(present);
+        let mut idle = Vec::new();
+        for (key, value) in self.of(service) {
+            let used_s = last_use(own, &uses, key, value);
+            if used_s.is_none() || !open.contains(&(own.source.number, key.answer.addr)) {
+                idle.push((used_s, value.resolved_s, value.resolved_ns, *key));
+            }
+        }
+        idle.sort_unstable();
+        idle.truncate(self.of(service).count().saturating_sub(KEPT_ANSWERS));
+        idle.into_iter().map(|(.., key)| key).collect()
+    }
+}
+
+/// The time of the last use of each granted server.
+fn last_uses(present: &Grants) -> BTreeMap<(u32, Addr), u32> {
+    let mut all = BTreeMap::<_, u32>::new();
+    for (key, grant) in present {
+        let used_s = all.entry((key.server.policy, key.server.addr)).or_default();
+        *used_s = grant.used_s.max(*used_s);
+    }
+    all
+}
+
+/// `None` if the answer grants nothing.
+fn last_use(
+    own: &ServiceRules,
+    uses: &BTreeMap<(u32, Addr), u32>,
+    key: &AnswerKey,
+    value: &AnswerValue,
+) -> Option<u32> {
+    let used_s = uses.get(&(own.source.number, key.answer.addr))?;
+    let mut domains = own.policy.domains();
+    (domains.any(|(pattern, _)| pattern.matches(name_of(value)))).then_some(*used_s)
+}
