@@ -174,6 +174,12 @@ fn check_labels(
     if let Some(label) = feature_level::label_for_all_nodes(labels) {
         feature_level::check_nodes(store, &format!("label {label}"), feature_level::POLICY)?;
     }
+    let current = own.and_then(|id| store.service(id));
+    let current = current.map(|it| &it.spec.annotations.labels);
+    // An older node that has returned hinders no further update: the scheduler skips it.
+    if policy::has_domains(labels) && !current.is_some_and(policy::has_domains) {
+        feature_level::check_all(store, "a rule by DNS name", feature_level::EGRESS_DOMAINS)?;
+    }
     if let Some(label) = HostAccess::of(&spec.task.container).label()
         && feature_level::of(store) < feature_level::DEVICES
     {
@@ -188,12 +194,7 @@ fn check_labels(
     }
     feature_level::check_spellings(store, labels)?;
     feature_level::check_spellings(store, &spec.task.container.labels)?;
-    check_volume_policy(
-        store,
-        labels,
-        own.and_then(|id| store.service(id))
-            .map(|it| &it.spec.annotations.labels),
-    )?;
+    check_volume_policy(store, labels, current)?;
     super::rebalance::check_label(store, labels, own)?;
     let checked = traffic::labels(labels).into_keys();
     let waits = labels.contains_key(node_wait::WAIT);

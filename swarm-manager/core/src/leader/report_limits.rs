@@ -92,6 +92,7 @@ fn findings(found: &mut HostFindings) {
     for denial in &mut found.denials {
         sanitize(&mut denial.source);
         sanitize(&mut denial.destination);
+        sanitize(&mut denial.dns_name);
     }
     for disk in &mut found.disks {
         sanitize(&mut disk.path);

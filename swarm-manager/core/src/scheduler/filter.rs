@@ -64,6 +64,8 @@ impl Filters {
             .map(|it| &it.spec.annotations.labels);
         let label = labels.and_then(feature_level::label_for_all_nodes);
         let levels = levels.chain(label.map(|_| feature_level::POLICY));
+        let domains = labels.filter(|it| swarm_model::labels::policy::has_domains(it));
+        let levels = levels.chain(domains.map(|_| feature_level::EGRESS_DOMAINS));
         // An older agent would let the task past the policies at an ingress address.
         let holder = draft.cluster().and_then(|it| it.holders.first());
         let levels = levels.chain(holder.map(|_| feature_level::PEER_ADDRESSES));

@@ -10,7 +10,7 @@ use swarm_api::swarm::{node::Node, service::Service, task::Task};
 use swarm_model::{
     labels::{
         policy::{
-            Ports,
+            DomainPattern, Ports,
             check::{End, Host, Swarm},
             split_ports,
         },
@@ -62,6 +62,13 @@ pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {
     )))
 }
 
+fn named(name: &str) -> Result<End, CliError> {
+    let invalid = |reason| CliError::refused(format!("invalid name {name:?}: {reason}"));
+    let pattern = DomainPattern::parse(name).map_err(invalid)?;
+    let exact = pattern.exact().map(|it| End::Named(it.to_owned()));
+    exact.ok_or_else(|| invalid("expected one name, and not a wildcard"))
+}
+
 /// An ingress address counts as one of its holder's. An agent of 0.4.0 knows none.
 async fn hosts(app: &App) -> Result<Vec<Host>, CliError> {
     let mut nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
@@ -97,12 +104,13 @@ struct Objects {
 }
 
 impl Objects {
-    /// A service, an address, `outside` or `nodes`.
+    /// A service, an address, a DNS name, `outside` or `nodes`.
     async fn end(&self, app: &App, name: &str) -> Result<End, CliError> {
         Ok(match (name, name.parse()) {
             (_, Ok(address)) => self.at(app, address).await?,
             ("outside", _) => End::Outside(None),
             ("nodes", _) => End::Node(None),
+            _ if DomainPattern::is_meant(name) => named(name)?,
             _ => {
                 let name = name.strip_prefix("service=").unwrap_or(name);
                 let service = app.client.get(&format!("/services/{name}"), &[]).await?;

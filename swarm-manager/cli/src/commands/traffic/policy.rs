@@ -39,6 +39,7 @@ const VERDICTS: Columns = Columns {
     headers: &[
         ("Destination", "DESTINATION"),
         ("Egress", "EGRESS"),
+        ("Names", "NAMES"),
         ("Node", "NODE"),
         ("Packets", "PACKETS"),
         ("Port", "PORT"),
@@ -46,9 +47,10 @@ const VERDICTS: Columns = Columns {
         ("Protocol", "PROTOCOL"),
         ("Rule", "RULE"),
         ("Source", "SOURCE"),
+        ("Target", "DESTINATION"),
         ("Verdict", "VERDICT"),
     ],
-    table: "table {{.Node}}\\t{{.Source}}\\t{{.Destination}}\\t{{.Ports}}\\t{{.Verdict}}\\t{{.Packets}}\\t{{.Rule}}",
+    table: "table {{.Node}}\\t{{.Source}}\\t{{.Target}}\\t{{.Ports}}\\t{{.Verdict}}\\t{{.Packets}}\\t{{.Rule}}",
     raw: "",
 };
 
@@ -57,6 +59,14 @@ async fn ls(app: &mut App, matches: &Matches) -> Outcome {
     let row = |of: &OfNode<PolicyTraffic>| {
         let mut row = fields(of);
         row.insert("Ports".to_owned(), of.row.ports().into());
+        let names = of.row.names.join(",");
+        let target = match of.row.destination.as_str() {
+            destination if names.is_empty() => destination.to_owned(),
+            "outside" => names.clone(),
+            address => format!("{names} ({address})"),
+        };
+        row.insert("Names".to_owned(), names.into());
+        row.insert("Target".to_owned(), target.into());
         row
     };
     let rows: Vec<Row> = report.rows.iter().map(row).collect();

@@ -37,7 +37,7 @@ impl<'a> Peer<'a> {
         }
     }
 
-    /// The rule that admits these ports of the peer, or only of one of its addresses.
+    /// The rule that admits these ports of the peer, or only of one of its addresses or DNS names.
     pub(super) fn rule(self, address: Option<&str>, ports: &str) -> String {
         let peer = address.map_or_else(|| self.text(), str::to_owned);
         match ports {

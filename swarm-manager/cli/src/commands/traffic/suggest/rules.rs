@@ -42,7 +42,7 @@ pub(super) struct Observed<'a> {
 struct Seen<'a> {
     /// `None` if the matrix has no such edge.
     evidence: Option<Evidence>,
-    /// The peers that an audit has counted: addresses, or `None` for the pair's own.
+    /// The peers that an audit has counted: DNS names, addresses, or `None` for the pair's own.
     audited: BTreeSet<Option<&'a str>>,
 }
 
@@ -141,11 +141,12 @@ impl<'a> Suggestions<'a> {
         for row in observed.verdicts.iter().filter(is_audited) {
             let (pair, address) = Pair::audited(row, observed.nodes);
             let ports = &mut all.entry(pair).or_default().ports;
-            ports
-                .entry(row.ports())
-                .or_default()
-                .audited
-                .insert(address);
+            let audited = &mut ports.entry(row.ports()).or_default().audited;
+            if row.names.is_empty() || pair.peer != Peer::Outside {
+                audited.insert(address);
+            } else {
+                audited.extend(row.names.iter().map(|it| Some(it.as_str())));
+            }
         }
         for Traffic { ports, attempts } in all.values_mut() {
             for seen in ports.values() {
@@ -288,6 +289,7 @@ impl<'a> Suggestions<'a> {
         let selects = |selector: &Selector| {
             *selector == Selector::Any
                 || party.is_some_and(|party| selector.selects(party))
+                || (matches!(selector, Selector::Domain(_)) && peer == Peer::Outside)
                 || (matches!(selector, Selector::Range(_)) && !matches!(peer, Peer::Service(_)))
         };
         let mut rules = policy.rules.iter();

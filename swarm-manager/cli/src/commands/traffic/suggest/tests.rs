@@ -222,3 +222,22 @@ fn a_name_that_would_admit_a_second_service_is_left_out() {
     assert_eq!(commands, [""; 0]);
     assert!(notes[0].contains("also selects a service"), "{notes:?}");
 }
+
+#[test]
+fn an_audited_address_with_a_dns_name_gets_a_rule_for_that_name() {
+    let named = |address| PolicyTraffic {
+        names: vec!["api.example.com".to_owned()],
+        ..audited("db", address, 443)
+    };
+    let verdicts = [
+        named("192.0.2.1"),
+        named("2001:db8::1"),
+        audited("db", "192.0.2.9", 443),
+    ];
+    let edges = [edge("db", "outside", "443/tcp", USED)];
+    let (commands, _) = suggest(&[("swarm.policy.mode", "audit")], &edges, &verdicts);
+    assert_eq!(
+        commands,
+        ["egress.suggested=192.0.2.9:443/tcp,api.example.com:443/tcp"]
+    );
+}

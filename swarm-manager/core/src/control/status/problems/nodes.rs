@@ -10,7 +10,9 @@ use swarm_model::{
     requests::{Problem, ProblemKind},
     store::Store,
     time::Timestamp,
-    types::{Availability, Condition, ConditionKind, HostFindings, Node, NodeState, Reachability},
+    types::{
+        Availability, Condition, ConditionKind, Denial, HostFindings, Node, NodeState, Reachability,
+    },
 };
 
 use super::{GRACE, Observations, expiries::time_left, health, is_ready, subject};
@@ -114,20 +116,24 @@ fn certificate(node: &Node, now: Timestamp) -> Option<Problem> {
 
 /// One problem for each service whose connections some node denies.
 pub(super) fn denials(store: &Store, nodes: &[Node]) -> Vec<Problem> {
-    let mut denied = BTreeMap::<&str, BTreeSet<&str>>::new();
+    let mut denied = BTreeMap::<&str, BTreeSet<&Denial>>::new();
     for denial in nodes.iter().filter_map(reported).flat_map(|it| &it.denials) {
-        let destinations = denied.entry(&denial.source).or_default();
-        destinations.insert(&denial.destination);
+        denied.entry(&denial.source).or_default().insert(denial);
     }
-    let problem = |(name, destinations): (&str, BTreeSet<&str>)| {
+    let problem = |(name, denials): (&str, BTreeSet<&Denial>)| {
         let subject = ["service", store.service_by_name(name)?.id.as_str(), name];
-        let first = destinations.first()?;
-        let cause = match destinations.len() - 1 {
-            0 => format!("no rule allows {first}"),
-            more => format!("no rule allows {first} and {more} more"),
+        let first = denials.first()?;
+        let cause = |destination: &str| match denials.len() - 1 {
+            0 => format!("no rule allows {destination}"),
+            more => format!("no rule allows {destination} and {more} more"),
         };
         let summary = "a policy denies its connections";
-        Some(Problem::new(ProblemKind::PolicyDenied, subject, summary).because(cause))
+        let problem = Problem::new(ProblemKind::PolicyDenied, subject, summary);
+        let mut problem = problem.because(cause(&first.destination));
+        if !first.dns_name.is_empty() {
+            problem.cause = cause(&first.destination.replacen("outside", &first.dns_name, 1));
+        }
+        Some(problem)
     };
     denied.into_iter().filter_map(problem).collect()
 }

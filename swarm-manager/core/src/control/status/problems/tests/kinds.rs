@@ -418,7 +418,7 @@ const OF_SERVICES: &[Row] = &[
         |it| it.seen.nodes[1].description.as_mut().unwrap().ejections = vec![Ejection { task: started(5).id, port: 80, is_silent: false }],
         |it| it.tasks = vec![started(6)]),
     (PolicyDenied, "web: a policy denies its connections: no rule allows db:5432/tcp",
-        |it| it.reported(1).denials = vec![Denial { source: "web".into(), destination: "db:5432/tcp".into() }],
+        |it| it.reported(1).denials = vec![Denial { source: "web".into(), destination: "db:5432/tcp".into(), ..Denial::default() }],
         |it| it.reported(1).denials.clear()),
     (LogLinesDropped, "the log driver of web.1 has dropped lines: its collector has not taken at least 7",
         |it| it.tasks[0].status.err = "log lines dropped: at least 7".into(),
