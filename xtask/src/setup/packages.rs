@@ -54,6 +54,7 @@ const TOOLS: &[Tool] = &[
     (Need::ThirdParty, "groff", Install("groff-base"), "checking the man pages"),
     (Need::ThirdParty, "tshark", Install("tshark"), "reading captures of all nodes"),
     (Need::ThirdParty, "jq", Install("jq"), "the recipes for bpftool"),
+    (Need::ThirdParty, "musl-gcc", Install("musl-tools"), "a client with musl's resolver"),
     (Need::Browser, "chromium", Install("chromium fonts-inter fonts-liberation"), "testing the web page"),
     (Need::Lint, "git", Install("git"), "listing the sources"),
     (Need::Lint, "shellcheck", Install("shellcheck"), "checking shell scripts"),

@@ -2,6 +2,7 @@
 //! protocol, a task that connects to its own service, and connections to the outside.
 
 mod dockerd_parity;
+mod egress;
 mod handover;
 mod leaks;
 mod peer_discovery;

@@ -87,7 +87,7 @@ fn on_published_ports(world: &World, from: &Party, to: &Party) -> Vec<Cell> {
             (_, Some(own)) if own != node => Client::At(world.nodes[own - 1][family]),
             (End::Node(_), _) => Client::Local,
             (End::Outside(_), _) => Client::At(from.addresses[family]),
-            (End::Service(_) | End::Container(..), _) => Client::At(address),
+            (End::Service(_) | End::Container(..) | End::Named(_), _) => Client::At(address),
         };
         let all = to.member().unwrap().ports.iter();
         for port in
