@@ -46,6 +46,11 @@ const SENDERS: u32 = 256;
 /// How many copies of a task's multicast packets are sent in a second.
 const MULTICAST_COPIES: u32 = 20_000;
 
+/// The first bucket for the signals that wake services.
+const WAKES: u32 = MULTICAST + SENDERS;
+/// Services with the same party modulo this number share a bucket.
+const SLEEPERS: u32 = 32;
+
 /// Who gets the replies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sender {
@@ -55,7 +60,7 @@ pub enum Sender {
     Client,
 }
 
-const _: () = assert!((MULTICAST + SENDERS) as usize <= scratch::BUCKETS);
+const _: () = assert!((WAKES + SLEEPERS) as usize <= scratch::BUCKETS);
 
 /// Counts a reply, unless there were too many in this second.
 #[inline(always)]
@@ -101,6 +106,17 @@ pub fn admits_multicast(cx: &Context, ifindex: u32, copies: u32) -> bool {
 pub fn admits_probe(cx: &Context, service: u32, bytes: u32) -> bool {
     let (index, cost) = (PROBES + service % SERVICES, 1 + bytes / PROBE_BYTES);
     consume(cx, index, cost, PROBES_LIMIT)
+}
+
+/// Whether the agent is told of a sleeping service's client: once a second. The bucket keeps the
+/// service in place of a count, so that a flood at one never hides another.
+#[inline(always)]
+pub fn admits_wake(cx: &Context, party: u32) -> bool {
+    let index = core::hint::black_box((WAKES + party % SLEEPERS) as usize);
+    let (Some(bucket), second) = (cx.rate_limits.get(index), cx.now_s()) else {
+        return true;
+    };
+    (bucket.second.replace(second), bucket.used.replace(party)) != (second, party)
 }
 
 #[global]

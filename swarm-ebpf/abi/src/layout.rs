@@ -19,7 +19,7 @@ use crate::maps::{
     PeerValue, PolicyFlow, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey,
     RuleValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey,
     SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, Traffic,
-    Translation, VerdictCount, VerdictKey, VipClient,
+    Translation, VerdictCount, VerdictKey, VipClient, Wake,
 };
 use crate::maps::{Answer, AnswerKey, AnswerValue, GrantKey, GrantValue, GrantedServer};
 use crate::maps::{
@@ -84,7 +84,8 @@ layout! { LAYOUT:
     SourceKey { ifindex: u32 = 0, addr: Addr = 4 } = 20;
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
-    ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8, party: u32 = 12 } = 16;
+    ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8, party: u32 = 12, policy: u32 = 16 } = 20;
+    Wake { service: u32 = 0, client: u32 = 4, addr: Addr = 8 } = 24;
     SocketLbKey { netns: u64 = 0, position: u32 = 8, pad: u32 = 12 } = 16;
     SocketLbValue { vni: u32 = 0, client: Addr = 4 } = 20;
     SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54, client: Addr = 56, vni: u32 = 72, service: u32 = 76, opened_s: u32 = 80, proto: u8 = 84, is_replied: u8 = 85, has_sent: u8 = 86, is_host: u8 = 87, backend_be: u32 = 88 } = 92;

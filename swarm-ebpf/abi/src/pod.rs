@@ -7,7 +7,7 @@ use crate::maps::{
     MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey,
     PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats,
     ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbValue, SourceKey,
-    SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient,
+    SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient, Wake,
 };
 
 macro_rules! pod {
@@ -20,6 +20,7 @@ macro_rules! pod {
 
 pod!(
     Announcement,
+    Wake,
     MemberKey,
     MemberValue,
     PolicyFlow,

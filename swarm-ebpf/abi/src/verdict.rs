@@ -154,6 +154,8 @@ numbered! {
         PublishedCoalesced = "published: coalesced reply to the vxlan device",
         /// A task's segment of an outbound connection that has no flow, answered by a reset.
         NoFlowReset = "unknown outbound connection reset",
+        /// A first packet for a sleeping service, which the agent is told of.
+        Wake = "taken to wake a sleeping service",
     }
 }
 

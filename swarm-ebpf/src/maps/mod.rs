@@ -78,6 +78,9 @@ pub static DNS_ANSWERS: LpmTrie<Answer, AnswerValue, { capacity::DNS_ANSWERS }> 
 #[btf_map(name = "announcements")]
 pub static ANNOUNCEMENTS: RingBuf<Announcement, { capacity::ANNOUNCEMENTS_BYTES }> = RingBuf::new();
 
+#[btf_map(name = "wakes")]
+pub static WAKE_RING: RingBuf<swarm_abi::maps::Wake, { capacity::WAKES_BYTES }> = RingBuf::new();
+
 /// The types that addresses and other words in network order get in the BTF, which has only those
 /// that the object uses.
 #[cfg(target_arch = "bpf")]

@@ -176,6 +176,7 @@ pub fn is_outdated(cx: &mut Context, packet: Packet, opens: bool) -> bool {
                 (lb::has_choice(port)
                     && draining::should_leave(cx, packet, task, port.target_port_be))
                     || failover::reconsiders(cx, task, port.backend_count)
+                    || super::wake::is_due(cx, port.flags, port.backend_count)
             });
         return has_moved || cx.ct.is_reopened || should_leave;
     }

@@ -67,7 +67,10 @@ pub fn outgoing(cx: &mut Context, packet: Packet, vni: u32, sender: &InterfaceVa
             return Err(DropReason::NoFlow);
         }
         match prepare_flow(cx, packet, sender) {
-            Err(DropReason::NoBackend) => return reject::send(cx, packet, Sender::Task),
+            Err(DropReason::NoBackend) => {
+                let woken = super::wake::by_own_node(cx, sender);
+                return woken.unwrap_or_else(|| reject::send(cx, packet, Sender::Task));
+            }
             // A task has a route for IPv6 whether or not its node has one.
             Err(DropReason::NoRoute) if cx.is_v6 => return reject::unreachable(cx, packet),
             Ok(false) => return reject::unreachable(cx, packet),

@@ -19,7 +19,7 @@ use swarm_abi::maps::{
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
-use super::masquerade;
+use super::{masquerade, wake};
 use crate::conntrack::{self, Kind, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
@@ -46,6 +46,9 @@ pub fn to_backend(
     }
     if !cx.has_ports() {
         return Err(DropReason::NoFlow);
+    }
+    if wake::is_due(cx, service.flags, service.backend_count) {
+        return wake::by_vip(cx, interface, service);
     }
     let known = known_backend(cx, packet, interface.vni)
         .filter(|task| {

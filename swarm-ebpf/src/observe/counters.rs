@@ -29,7 +29,7 @@ pub fn finish(
             verdict(program, Verdict::Pass, length);
             TCX_NEXT
         }
-        Ok(consumed @ (Verdict::Announcement | Verdict::MulticastLocal)) => {
+        Ok(consumed @ (Verdict::Announcement | Verdict::MulticastLocal | Verdict::Wake)) => {
             verdict(program, consumed, length);
             TCX_DROP
         }

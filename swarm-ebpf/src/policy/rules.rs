@@ -150,6 +150,20 @@ pub fn check_incoming(cx: &mut Context, packet: Packet, ifindex: u32) -> Result<
     Ok(())
 }
 
+/// Judges a first packet for a service that sleeps, as its tasks' nodes would.
+#[inline(always)]
+pub fn check_waking(cx: &Context, policy: u32, peer: u32, port_be: u16) -> Result<(), DropReason> {
+    if policy == 0 || peer == PEER_NODES {
+        return Ok(());
+    }
+    let traffic = traffic(cx, policy, peer, port_be);
+    if find_rule(cx, &traffic, &cx.tuple.src) == RULE_DENIED {
+        count(cx, &traffic, RULE_DENIED, false);
+        return Err(DropReason::Policy);
+    }
+    Ok(())
+}
+
 /// Whether an egress policy forbids connections to the packet's source.
 #[inline(always)]
 pub(super) fn is_server_denied(cx: &Context, policy: u32) -> bool {

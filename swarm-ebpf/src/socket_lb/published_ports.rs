@@ -2,7 +2,7 @@
 //!
 //! The root cgroup sees every process of the machine, containers and other nodes on it included;
 //! what counts is the network namespace of the socket. Without a backend the address stays as it is
-//! and the kernel refuses the connection.
+//! and the kernel refuses the connection, unless the service sleeps: its packets wake it.
 //!
 //! A TCP connection goes to the backend itself, if the backend can reply: it is on the ingress
 //! network, and the process has not chosen its own address. All others go to the gateway of that
@@ -16,7 +16,7 @@ use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
     CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI, InterfaceKey,
-    LocalAddressKey, PublishedValue, STANDALONE,
+    LocalAddressKey, PublishedValue, STANDALONE, WAKES,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
@@ -122,11 +122,12 @@ fn rewrite(side: Side, sock: SockAddr) -> bool {
     };
     let mut backend_be = 0;
     let is_direct = proto == ipproto::TCP && !sock.has_source();
-    let Ok(vni) = select(side, published, hash, is_direct, &mut backend_be) else {
+    let vni = select(side, published, hash, is_direct, &mut backend_be);
+    if vni.is_err() && published.flags & WAKES == 0 {
         service_stats::no_backend(published.service);
         return false;
-    };
-    let (to, to_port_be) = if is_direct && vni == INGRESS_VNI {
+    }
+    let (to, to_port_be) = if is_direct && vni == Ok(INGRESS_VNI) {
         service_stats::connected(published.service, backend_be);
         remember(sock, published, backend_be);
         (Addr::from_be32(backend_be), published.target_port_be)

@@ -93,6 +93,7 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::EDGE_FLOWS, sizes::<u64, EdgeFlow>()),
         (names::RETRANSMITS, sizes::<i32, Retransmits>()),
         (names::ANNOUNCEMENTS, (0, 0)),
+        (names::WAKES, (0, 0)),
         (names::DROPS, sizes::<u32, DropCount>()),
         (names::COUNTERS, sizes::<u32, Counter>()),
         (names::EVENTS, (0, 0)),

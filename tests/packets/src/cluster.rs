@@ -290,9 +290,15 @@ fn check_counters(before: &Counted, after: &Counted, action: i32) {
         pairs.map(|(before, after)| after - before).sum()
     };
     assert_eq!(moved(&before.verdicts, &after.verdicts), 1, "counters");
-    // An announcement, and multicast that was copied, end in the program without being lost.
-    let kept = [Verdict::Announcement, Verdict::MulticastLocal].map(|verdict| {
-        let index = counter_index(Program::TaskIngress, verdict) as usize;
+    // An announcement, a wake, and multicast that was copied, end in the program without being lost.
+    let kept = [
+        (Program::TaskIngress, Verdict::Announcement),
+        (Program::TaskIngress, Verdict::MulticastLocal),
+        (Program::TaskIngress, Verdict::Wake),
+        (Program::UnderlayIngress, Verdict::Wake),
+    ];
+    let kept = kept.map(|(program, verdict)| {
+        let index = counter_index(program, verdict) as usize;
         after.verdicts[index] - before.verdicts[index]
     });
     let dropped = u64::from(action == TCX_DROP) - kept.iter().sum::<u64>();

@@ -70,6 +70,7 @@ impl DualStack {
                     backend_count,
                     flags: 0,
                     party: world::party(VNI, vip),
+                    policy: 0,
                 },
             )?;
         }

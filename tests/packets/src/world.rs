@@ -238,6 +238,7 @@ pub fn service(maps: &mut impl Maps, vip: [u8; 4], service: u32, backends: &[u32
         backend_count,
         flags: 0,
         party: party(VNI, vip),
+        policy: 0,
     };
     maps.put(names::SERVICES, key, value)?;
     table(maps, service, backends)

@@ -94,3 +94,5 @@ pub const EVENTS_BYTES: usize = 262_144;
 pub const STEPS_BYTES: usize = 4_194_304;
 /// Entries of `captured`.
 pub const CAPTURED: usize = 32_768;
+/// Bytes of the ring buffer `wakes`.
+pub const WAKES_BYTES: usize = 64 * 1024;

@@ -61,7 +61,8 @@ pub use policy::{
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HAS_FALLBACK,
     HOST_MODE, MAGLEV_SIZE, MASQUERADED, MaglevKey, MaglevTable, NO_IPV4, NO_IPV6, PER_PACKET,
-    PublishedKey, PublishedValue, STANDALONE, ServiceKey, ServiceValue, fallback_table,
+    PublishedKey, PublishedValue, STANDALONE, ServiceKey, ServiceValue, WAKES, Wake,
+    fallback_table,
 };
 pub use socket_lb::{
     SOCKET_LB_NETWORKS, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,

@@ -109,6 +109,8 @@ pub const EDGE_FLOWS: &str = "edge_flows";
 pub const RETRANSMITS: &str = "retransmits";
 /// Ring buffer of [`super::Announcement`]. Programs.
 pub const ANNOUNCEMENTS: &str = "announcements";
+/// Ring buffer of [`super::Wake`]. Programs.
+pub const WAKES: &str = "wakes";
 /// `PerCpuArray<DropCount>`, index [`crate::verdict::DropReason`]. Programs.
 pub const DROPS: &str = "drops";
 /// `PerCpuArray<Counter>`, index [`crate::verdict::counter_index`]. Programs.
@@ -181,7 +183,7 @@ pub const FLOWS: [&str; 6] = [
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
 /// Every map, in the order above. The loader pins these and the alternate copies.
-pub const ALL: [&str; 54] = [
+pub const ALL: [&str; 55] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -228,6 +230,7 @@ pub const ALL: [&str; 54] = [
     EDGE_FLOWS,
     RETRANSMITS,
     ANNOUNCEMENTS,
+    WAKES,
     DROPS,
     COUNTERS,
     EVENTS,

@@ -30,10 +30,24 @@ pub struct ServiceValue {
     pub service: u32,
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
-    /// [`CLIENT_AFFINITY`], [`PER_PACKET`].
+    /// [`CLIENT_AFFINITY`], [`PER_PACKET`], [`WAKES`].
     pub flags: u32,
     /// The [party](super::EndpointValue::party) of its backends.
     pub party: u32,
+    /// With [`WAKES`]: the [policy](super::InterfaceValue::policy) of its backends.
+    pub policy: u32,
+}
+
+/// A record of `wakes`: a client that a sleeping service admits has sent it a first packet.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Wake {
+    /// The service's [party](super::EndpointValue::party).
+    pub service: u32,
+    /// The client's.
+    pub client: u32,
+    /// The client's address.
+    pub addr: Addr,
 }
 
 /// [`ServiceValue::flags`], [`PublishedValue::flags`]: all flows of a client's address go to the
@@ -44,6 +58,9 @@ pub const PER_PACKET: u32 = 2;
 /// [`ServiceValue::flags`], [`PublishedValue::flags`]: the table has only this node's backends. The
 /// others are in the [`fallback_table`], for a SYN that none of them takes.
 pub const HAS_FALLBACK: u32 = 256;
+/// [`ServiceValue::flags`], [`PublishedValue::flags`]: the service sleeps or wakes. Without a
+/// backend, a SYN or a datagram is dropped and reported as a [`Wake`], instead of being refused.
+pub const WAKES: u32 = 512;
 
 /// The number of a service's second Maglev table.
 #[inline(always)]
@@ -123,7 +140,7 @@ pub struct PublishedValue {
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
     /// [`CLIENT_AFFINITY`], [`HOST_MODE`], [`DSR`], [`STANDALONE`], [`MASQUERADED`], [`NO_IPV4`],
-    /// [`NO_IPV6`].
+    /// [`NO_IPV6`], [`WAKES`].
     pub flags: u32,
     /// Number of the list in `allowed` whose sources reach the port; 0: every source does.
     pub allow_list: u32,

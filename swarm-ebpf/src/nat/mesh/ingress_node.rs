@@ -20,6 +20,7 @@ use crate::forward::{fragment, path_mtu};
 use crate::global::{Outcome, global};
 use crate::lb::{self, draining, failover};
 use crate::maps::{self, Endpoint};
+use crate::nat::wake;
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
 use crate::packet::Packet;
@@ -107,6 +108,9 @@ pub fn from_client(cx: &mut Context, packet: Packet, published: &PublishedValue)
     policy::check_client_source(cx)?;
     policy::check_bans(cx)?;
     policy::check_allow_list(cx, published)?;
+    if wake::is_due(cx, published.flags, published.backend_count) {
+        return wake::by_mesh(cx, published);
+    }
     if !is_known
         && probe::is_mid_connection(cx)
         && let Some(outcome) = probe::start(cx, packet, published)

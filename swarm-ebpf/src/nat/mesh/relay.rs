@@ -170,7 +170,10 @@ fn follow(cx: &mut Context, hook: impl Hook, port: &Port, flow: &Shared<Flow>) -
     {
         field!(flow.seen_s).update(cx.now_s());
         track::acknowledge(cx, flow, false);
-    } else if probe::may_be_another_connection(cx, flow) || !track::update(cx, false) {
+    } else if (port.published.backend_count == 0 && tcp::is_syn(cx.tcp_flags))
+        || probe::may_be_another_connection(cx, flow)
+        || !track::update(cx, false)
+    {
         return None;
     }
     let [flags, step, ..] = mac::of([0; 4]);
