@@ -49,7 +49,7 @@ const ELSEWHERE: [(&str, &str); 19] = [
     ),
     (
         "swarm_model::assignments",
-        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer ProtectedPort FileInfo VolumeInfo AttachRequest WantedNetwork Resume HeldItem",
+        "Activity Assignment AssignmentKey EndpointInfo ServiceInfo Peer ProtectedPort FileInfo VolumeInfo AttachRequest WantedNetwork Resume HeldItem",
     ),
     (
         "crate::client::session",
@@ -88,7 +88,7 @@ const VARIANTS: [&str; 7] = [
     "NamedResource",
     "CountedResource",
 ];
-const TUPLES: [&str; 3] = ["EndpointKey", "TaskStatuses", "Programmed"];
+const TUPLES: [&str; 4] = ["Activities", "EndpointKey", "TaskStatuses", "Programmed"];
 
 /// Fields of core types that are never sent. The receiver sets them to their default.
 const KEPT: [(&str, &[&str]); 12] = [

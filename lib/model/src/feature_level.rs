@@ -161,6 +161,9 @@ pub const SECRET_ENV: FeatureLevel = FeatureLevel(6);
 /// The first level with egress rules by DNS name.
 pub const EGRESS_DOMAINS: FeatureLevel = FeatureLevel(6);
 
+/// The first level with services that sleep.
+pub const SLEEP: FeatureLevel = FeatureLevel(6);
+
 /// The first level with off-site backups.
 pub const BACKUPS: FeatureLevel = FeatureLevel(6);
 

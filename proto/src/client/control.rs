@@ -273,6 +273,13 @@ impl ControlClient {
         Ok(())
     }
 
+    /// Starts the tasks of a service that sleeps.
+    pub async fn wake_service(&self, reference: &str) -> Result<(), ControlError> {
+        let mut rpc = self.rpc();
+        within(CALL_TIMEOUT, rpc.wake_service(self.signed(by(reference)))).await?;
+        Ok(())
+    }
+
     /// Has the leader rebalance these services, or all if none is named, and returns the expected
     /// moves. With `dry_run` nothing moves.
     pub async fn rebalance_services(

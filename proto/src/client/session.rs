@@ -137,6 +137,8 @@ pub enum AgentEvent {
     Goodbye,
     /// A fact about a volume on the node's disk.
     Volume(VolumeReport),
+    /// The use of services that may sleep.
+    Activities(Vec<swarm_model::assignments::Activity>),
 }
 
 /// Client of `swarm.v1.Dispatcher`.

@@ -2,8 +2,8 @@
 
 use swarm_model::types::{
     Availability, EndpointMode, FailureAction, NodeNetwork, NodeState, Outcome, Protocol,
-    PublishMode, Reachability, RestartCondition, Role, RunState, SeccompMode, TaskState,
-    UpdateOrder, UpdateState,
+    PublishMode, Reachability, RestartCondition, Role, RunState, SeccompMode, SleepPhase,
+    TaskState, UpdateOrder, UpdateState,
 };
 
 use crate::HttpError;
@@ -52,6 +52,9 @@ enum_names!(UpdateState, "invalid UpdateState: \"{}\"";
     Updating = "updating", Paused = "paused", Completed = "completed", RollbackStarted = "rollback_started",
     RollbackPaused = "rollback_paused", RollbackCompleted = "rollback_completed");
 enum_names!(Outcome, "invalid Outcome: \"{}\""; Done = "done", Waiting = "waiting", Failed = "failed");
+enum_names!(SleepPhase, "invalid State: \"{}\"";
+    Awake = "awake", Draining = "draining", Checking = "checking", Asleep = "asleep",
+    Waking = "waking", Failed = "failed");
 enum_names!(RunState, "invalid State: \"{}\"";
     Running = "running", Succeeded = "succeeded", Failed = "failed", TimedOut = "timed-out");
 enum_names!(EndpointMode, "invalid resolution mode: \"{}\""; Vip = "vip", DnsRoundRobin = "dnsrr");

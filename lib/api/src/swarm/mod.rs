@@ -11,6 +11,7 @@ mod notation;
 pub mod secret_config;
 pub mod service;
 pub mod service_spec;
+pub mod sleep;
 pub mod task;
 pub mod task_network;
 pub mod task_spec;

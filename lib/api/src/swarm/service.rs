@@ -5,7 +5,10 @@ use swarm_model::{requests, types};
 
 use crate::{
     json::convert::to_json,
-    swarm::{cron::CronStatus, decision::Decision, endpoint::Endpoint, service_spec::ServiceSpec},
+    swarm::{
+        cron::CronStatus, decision::Decision, endpoint::Endpoint, service_spec::ServiceSpec,
+        sleep::SleepStatus,
+    },
 };
 
 /// The version of an object: the Raft index of its last write.
@@ -56,9 +59,20 @@ pub struct Service {
     #[core(cron)]
     #[omitempty]
     pub cron_status: Option<CronStatus>,
+    /// Whether a service that may sleep does. Docker has none.
+    #[core(sleep)]
+    #[omitempty]
+    pub sleep_status: Option<SleepStatus>,
     /// The controllers' latest decisions, oldest first. Docker has none.
     #[omitempty]
     pub decisions: Vec<Decision>,
+}
+
+impl Service {
+    /// Its state of sleep, or `awake`.
+    pub fn sleep_state(&self) -> &str {
+        self.sleep_status.as_ref().map_or("awake", |it| &it.state)
+    }
 }
 
 /// The path of our own where a specification is sent to learn where the tasks would run.

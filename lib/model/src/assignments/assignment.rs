@@ -10,8 +10,8 @@ use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     types::{
         AddressHolder, Announcements, AttachedContainer, Attachment, BanShard, EndpointMode,
-        FeatureLevel, FileData, Labels, Network, NetworkAttachmentConfig, PortConfig, Task,
-        TunnelKey, Volume,
+        FeatureLevel, FileData, Labels, Network, NetworkAttachmentConfig, PortConfig, SleepPhase,
+        SleepStatus, Task, TunnelKey, Volume,
     },
 };
 
@@ -248,6 +248,9 @@ pub struct ServiceInfo {
     /// The digests of the local images that it needs. Prunes spare them on every node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub local_images: Vec<String>,
+    /// Present if it sleeps while it is idle.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<SleepStatus>,
     /// Whether it was removed, while its last tasks still serve the connections that they have.
     /// Managers do not send that: the agent notes it.
     pub removed: bool,
@@ -257,6 +260,30 @@ pub struct ServiceInfo {
 }
 
 impl ServiceInfo {
+    /// Its phase of sleep. Other services are always awake.
+    pub fn sleep_phase(&self) -> SleepPhase {
+        self.sleep.as_ref().map(|it| it.phase).unwrap_or_default()
+    }
+
+    /// Whether a client that finds no backend waits for it to wake.
+    pub fn holds_clients(&self) -> bool {
+        self.sleep_phase().holds_clients() && !self.removed
+    }
+
+    /// Those of its endpoints that get new connections. The tasks that its sleep stops get none.
+    pub fn backends<'e>(
+        &self,
+        endpoints: impl Iterator<Item = &'e EndpointInfo>,
+    ) -> Vec<&'e EndpointInfo> {
+        let phase = self.sleep_phase();
+        let is_open = |it: &&EndpointInfo| match phase {
+            SleepPhase::Awake | SleepPhase::Failed => true,
+            SleepPhase::Draining | SleepPhase::Checking | SleepPhase::Asleep => false,
+            SleepPhase::Waking => !it.draining,
+        };
+        EndpointInfo::backends(endpoints.filter(is_open))
+    }
+
     /// Labels that have its whole policy.
     pub fn policy_labels(&self) -> &Labels {
         if self.policy_with_domains.is_empty() {

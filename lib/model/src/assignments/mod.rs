@@ -1,6 +1,7 @@
 //! The assignments that a node needs, as a snapshot and deltas. The leader's `dispatch` computes
 //! them, and `delta` applies them on the agent.
 
+mod activity;
 mod assignment;
 mod attach;
 mod delta;
@@ -9,6 +10,7 @@ mod held;
 mod set;
 mod shared_map;
 
+pub use activity::Activity;
 pub use assignment::{
     Assignment, AssignmentKey, Delta, EndpointInfo, FileInfo, Former, Peer, Phase, ProtectedPort,
     ServiceInfo, VolumeInfo,

@@ -6,7 +6,7 @@
 //! | `review` | what is refused, and what gets a warning |
 //! | `near_miss` | the labels that an unknown name may stand for |
 //! | `spellings` | the values that the previous release cannot read |
-//! | `traffic`, `policy`, `volume`, `backup`, `node_wait`, `cron`, `rebalance`, `start` | what the values mean |
+//! | `traffic`, `policy`, `volume`, `backup`, `node_wait`, `cron`, `rebalance`, `sleep`, `start` | what the values mean |
 
 pub mod backup;
 pub mod cron;
@@ -16,6 +16,7 @@ pub mod node_wait;
 pub mod policy;
 pub mod rebalance;
 pub mod review;
+pub mod sleep;
 pub(crate) mod spellings;
 pub mod start;
 pub mod table;

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 
 use super::{
-    cron, policy, rebalance, start,
+    cron, policy, rebalance, sleep, start,
     table::{LABELS, Label},
     traffic,
 };
@@ -17,11 +17,12 @@ use crate::{
 const STEM: usize = 5;
 
 /// The prefixes that no other tool is known to use.
-const FAMILIES: [&str; 6] = [
+const FAMILIES: [&str; 7] = [
     cron::PREFIX,
     devices::PREFIX,
     policy::PREFIX,
     rebalance::LABEL,
+    sleep::PREFIX,
     start::PREFIX,
     traffic::PREFIX,
 ];

@@ -7,7 +7,7 @@ use alloc::{format, string::String, vec::Vec};
 use super::{
     near_miss,
     policy::{self, unmatched::Services},
-    rebalance,
+    rebalance, sleep,
     table::{self, Kind, Label},
     traffic,
 };
@@ -55,6 +55,7 @@ pub fn service_warnings(spec: &ServiceSpec, existing: &[Annotations]) -> Vec<Str
     found.extend(warnings(Kind::Task, &container.labels));
     found.extend(volume_warnings(container));
     found.extend(rebalance::warning(spec));
+    found.extend(sleep::warnings(spec));
     found.extend(policy::unmatched::warnings(own, services));
     found.extend(policy::domain::warnings(spec));
     found

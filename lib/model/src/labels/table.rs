@@ -9,7 +9,9 @@ use alloc::{
 use swarm_go::value::{boolean, given};
 
 use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Task, Volume};
-use super::{backup, cron, ingress_address, node_wait, policy, rebalance, start, traffic, volume};
+use super::{
+    backup, cron, ingress_address, node_wait, policy, rebalance, sleep, start, traffic, volume,
+};
 use crate::{devices, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
 
 /// The engine label that says where packets to published ports are forwarded.
@@ -207,7 +209,7 @@ pub const LABELS: &[Label] = &[
         value: Some(("[rules](../network/policy.md#rules)", |it| {
             text(policy::check_values(it, policy::ALLOW))
         })),
-        effect: "What the service may reach outside its networks.",
+        effect: "What the service may reach outside its networks, by address or DNS name.",
         ..PLAIN
     },
     Label {
@@ -235,6 +237,14 @@ pub const LABELS: &[Label] = &[
         value: Some(("a duration, or `always`", |it| text(node_wait::wait(it)))),
         effect: "How long a task waits for its node when that is down, before it is replaced \
             elsewhere. The default is 5 minutes at the home of a volume, and 15 seconds for a job.",
+        ..PLAIN
+    },
+    Label {
+        name: sleep::AFTER,
+        of: &[Service],
+        value: Some(("a duration of at least `10s`", |it| text(sleep::after(it)))),
+        effect: "After so long without traffic or open connections, the service \
+            [sleeps](../run/sleep.md) until the next connection.",
         ..PLAIN
     },
     Label {

@@ -55,6 +55,7 @@ kinds! {
     IngressAddress "ingress-address" "swarm-manager node ls"
     SubnetOverlap "subnet-overlap" "swarm-manager network ls"
     MissingReplicas "missing-replicas" "swarm-manager service ps --no-trunc {}"
+    WakeFailed "wake-failed" "swarm-manager service ps --no-trunc {}"
     CrashLoop "crash-loop" "swarm-manager service logs --tail 20 {}"
     Unhealthy "unhealthy" "swarm-manager service logs --tail 20 {}"
     HealthUnknown "health-unknown" "swarm-manager service ps --no-trunc {}"

@@ -28,6 +28,8 @@ pub enum Controller {
     Rebalance,
     /// Rolling updates.
     Update,
+    /// Sleep of idle services.
+    Sleep,
 }
 
 impl Controller {
@@ -40,6 +42,7 @@ impl Controller {
             Self::Start => "start",
             Self::Rebalance => "rebalance",
             Self::Update => "update",
+            Self::Sleep => "sleep",
         }
     }
 }

@@ -3,6 +3,7 @@
 mod cron;
 mod decision;
 mod rebalance;
+mod sleep;
 mod start_hold;
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
@@ -12,6 +13,7 @@ pub use cron::{CronRun, CronStatus, RunState, TimeRange};
 pub use decision::{Controller, Decision, Outcome};
 pub use rebalance::{FailedMoves, Rebalance, TaskMove, TaskMovePhase};
 use serde::{Deserialize, Serialize};
+pub use sleep::{SleepPhase, SleepStatus, WAKE_TIMEOUT};
 pub use start_hold::{START_AFTER_LABEL, StartHold};
 
 use super::{Annotations, Endpoint, EndpointSpec, Meta, TaskSpec, TaskState, Version};
@@ -70,6 +72,9 @@ pub struct Service {
     /// Either may be why its tasks fail, so it is not rolled back automatically.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub has_untried_change: bool,
+    /// Present if the service sleeps while it is idle, and has replicas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sleep: Option<SleepStatus>,
 }
 
 /// The user's specification of a service.
