@@ -349,6 +349,7 @@ const CALLS: &[&str] = &[
     "Control/PlanDeployment",
     "Control/UpdateService",
     "Control/RebalanceServices",
+    "Control/WakeService",
     "Control/CreateNetwork",
     "Control/CreateFile",
     "Control/UpdateFile",

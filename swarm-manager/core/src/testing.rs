@@ -8,6 +8,7 @@ use alloc::{
 use core::time::Duration;
 
 use swarm_model::{
+    assignments::Activity,
     error::ControlError,
     id::{NetworkId, NodeId, ServiceId, TaskId},
     store::{Capacity, Change, Object, Store, Transaction},
@@ -55,6 +56,8 @@ pub(crate) struct Cluster {
     pub(crate) broken: Vec<(NodeId, Culprit)>,
     /// Nodes whose kernels are not programmed.
     pub(crate) stuck: Vec<NodeId>,
+    /// Nodes that report every service that may sleep as in use.
+    pub(crate) busy: Vec<NodeId>,
     /// Whether the leader examines all slots of a service in every step.
     pub(crate) is_forgetful: bool,
 }
@@ -74,6 +77,7 @@ impl Cluster {
             conduct: healthy,
             silent: Vec::new(),
             stuck: Vec::new(),
+            busy: Vec::new(),
             broken: Vec::new(),
             is_forgetful: false,
         };
@@ -184,6 +188,7 @@ impl Cluster {
                 self.send_report(node, &Report::Tasks(reports));
                 if !self.stuck.contains(node) {
                     self.leader.programmed(node, self.store.index());
+                    self.report_use(node, None);
                 }
             }
             self.settle();
@@ -192,6 +197,19 @@ impl Cluster {
             }
         }
         panic!("the cluster never comes to rest");
+    }
+
+    /// An agent reports on the services that may sleep, perhaps with a client that waits for them.
+    pub(crate) fn report_use(&mut self, node: &NodeId, client: Option<&str>) {
+        let reports = self.store.services().filter_map(|service| {
+            Some(Activity {
+                service: service.id.clone(),
+                serial: service.sleep.as_ref()?.serial,
+                is_active: self.busy.contains(node),
+                client: client.map(String::from),
+            })
+        });
+        (self.leader).note_activities(&self.store, node, reports.collect(), self.uptime);
     }
 
     /// What the task's agent reports next.

@@ -138,6 +138,7 @@ export interface Service extends Stored {
   ServiceStatus?: { RunningTasks: number; DesiredTasks: number; CompletedTasks?: number };
   /** The oldest is first. */
   Decisions?: Decision[];
+  SleepStatus?: { State: string; Since?: string; WokenAt?: string; WokenBy?: string };
   CronStatus?: { NextRun?: string; Delayed?: boolean; LastRun?: CronRun; LastSuccess?: string; UpdatedAt?: string };
   JobStatus?: { JobIteration: { Index?: number } };
 }

@@ -85,6 +85,8 @@ function byRecord(service: Service): State {
   const { running, desired } = replicas(service);
   const update = updateState(service);
   if (update?.tone === "busy" || update?.tone === "warn") return { tone: update.tone, label: update.label };
+  if (service.SleepStatus?.State === "asleep") return { tone: "idle", label: "Asleep" };
+  if (service.SleepStatus?.State === "waking") return { tone: "busy", label: "Waking" };
   const cron = cronState(service);
   if (cron) return cron;
   if (isJob(service)) {
@@ -116,6 +118,7 @@ export function health(service: Service, problems?: readonly Problem[]): State {
   const has = (kind: string): boolean => problems.some((it) => it.Kind === kind);
   if (has("rollout-blocked")) return { tone, label: "Blocked" };
   if (has("job-failed")) return { tone, label: "Failed" };
+  if (has("wake-failed")) return { tone, label: "Wake failed" };
   if (has("unhealthy")) return { tone, label: "Unhealthy" };
   if (has("rolled-back") && !isTroubled(state)) return { tone, label: "Rolled back" };
   const named = WARNINGS[problems[0]?.Kind ?? ""];

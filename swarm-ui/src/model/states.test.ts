@@ -37,6 +37,12 @@ test("a service's state agrees with the list of problems", () => {
   assert.equal(stateOf(0, 1, ["job-failed"], { Spec: spec({ Mode: { ReplicatedJob: {} } }) }), "warn Failed");
 });
 
+test("a sleeping service is not in trouble", () => {
+  assert.equal(stateOf(0, 0, [], { SleepStatus: { State: "asleep" } }), "idle Asleep");
+  assert.equal(stateOf(0, 2, [], { SleepStatus: { State: "waking" } }), "busy Waking");
+  assert.equal(stateOf(0, 2, ["wake-failed"], { SleepStatus: { State: "failed" } }), "warn Wake failed");
+});
+
 test("a rollback is a warning only if the list has it", () => {
   const more = { UpdateStatus: { State: "rollback_completed" } };
   assert.equal(stateOf(2, 2, ["retired-version", "rolled-back"], more), "warn Rolled back");

@@ -201,6 +201,10 @@ impl Reducer {
         if self.on_update_status(service, lines)? == Verdict::Done {
             return Ok(Verdict::Done);
         }
+        // It has run, and has been idle while other services of a stack were awaited.
+        if service.sleep_state() == "asleep" {
+            return Ok(Verdict::Done);
+        }
         self.on_start_order(service, lines)?;
         let stable = self.converged_at.is_some_and(|at| now - at >= self.monitor);
         if self.converged && stable {

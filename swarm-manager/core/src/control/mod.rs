@@ -37,7 +37,7 @@ pub use node::restore::restore;
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
 pub use rebalance::{preview_rebalance, request_rebalance};
 pub use secrets_configs::{create_file, remove_file, update_file};
-pub use service::{create_service, remove_service, update_service};
+pub use service::{create_service, remove_service, update_service, wake_service};
 pub use status::ejections::Ejections;
 pub use status::problems::{Observations, SLOW_SYNC, findings};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};

@@ -9,7 +9,7 @@ use swarm_model::{
     error::{Code, ControlError},
     feature_level,
     id::{Random, ServiceId},
-    labels::{self, node_wait, policy, traffic},
+    labels::{self, node_wait, policy, sleep, traffic},
     requests::check_service_etc_files,
     store::{Object, ObjectId, Store, Transaction, check_references, overlap},
     time::Timestamp,
@@ -21,7 +21,7 @@ use super::{
     validate::{self, ports, sizes},
     volume::check_volume_policy,
 };
-use crate::orchestrator::{changes, cron, start_order};
+use crate::orchestrator::{self, changes, cron, start_order};
 
 /// Creates a service.
 pub fn create_service(
@@ -105,6 +105,16 @@ pub fn remove_service(
     Ok(Transaction::new(now).remove(ObjectId::Service(id.clone()), version))
 }
 
+/// Starts the tasks of a service that sleeps. For any other, the transaction is empty.
+pub fn wake_service(current: &Service, now: Timestamp) -> Transaction {
+    let mut service = current.clone();
+    orchestrator::sleep::wake(&mut service, "a request", now);
+    if service == *current {
+        return Transaction::new(now);
+    }
+    Transaction::new(now).put(Object::Service(Box::new(service)), current.meta.version)
+}
+
 fn find<'a>(store: &'a Store, id: &ServiceId) -> Result<&'a Service, ControlError> {
     store
         .service(id)
@@ -180,6 +190,10 @@ fn check_labels(
     if policy::has_domains(labels) && !current.is_some_and(policy::has_domains) {
         feature_level::check_all(store, "a rule by DNS name", feature_level::EGRESS_DOMAINS)?;
     }
+    if sleep::is_set(labels) && !current.is_some_and(sleep::is_set) {
+        let what = format!("label {}", sleep::AFTER);
+        feature_level::check_all(store, &what, feature_level::SLEEP)?;
+    }
     if let Some(label) = HostAccess::of(&spec.task.container).label()
         && feature_level::of(store) < feature_level::DEVICES
     {
@@ -241,6 +255,11 @@ fn check_networks(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError>
             return refuse(format!(
                 "a policy has no effect on the {driver} network {name}: its packets bypass the data path"
             ));
+        }
+        if driver.bypasses_data_path() && sleep::is_set(&spec.annotations.labels) {
+            return refuse(sleep::refusal(&format!(
+                "the packets of the {driver} network {name} bypass the data path"
+            )));
         }
         if let Some(other) = seen.iter().find(|other| overlap(network, other)) {
             let other = &other.spec.annotations.name;

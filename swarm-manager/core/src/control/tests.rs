@@ -28,6 +28,7 @@ use crate::{
     testing::Cluster,
 };
 
+mod domains;
 mod files;
 mod lookup;
 mod secret_env;

@@ -330,6 +330,7 @@ pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -
         stack: service.spec.annotations.stack().into(),
         dnsrr_networks,
         local_images: local_images::needed_by(service).cloned().collect(),
+        sleep: service.sleep.clone(),
         removed: false,
         former: Vec::new(),
     }

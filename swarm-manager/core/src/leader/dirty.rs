@@ -3,6 +3,7 @@
 
 use swarm_model::{
     id::{NodeId, ServiceId, TaskId},
+    labels::sleep,
     store::{ObjectId, Store, Touched},
     types::{ServiceMode, TaskState, VolumeData},
 };
@@ -40,8 +41,11 @@ impl Leader {
                 // The swarm's labels are defaults for volumes, and a new level adopts them.
                 // A recovery holds tasks and cron jobs.
                 self.dirty.room = true;
-                let affected = (store.services())
-                    .filter(|it| !it.spec.task.container.mounts.is_empty() || it.cron.is_some());
+                let affected = store.services().filter(|it| {
+                    !it.spec.task.container.mounts.is_empty()
+                        || it.cron.is_some()
+                        || sleep::is_set(&it.spec.annotations.labels)
+                });
                 self.dirty.services.extend(affected.map(|it| it.id.clone()));
             }
             ObjectId::Volume(name) => self.note_volume(store, name),
@@ -103,6 +107,9 @@ impl Leader {
     pub(super) fn note_node(&mut self, store: &Store, id: &NodeId) {
         self.dirty.nodes.insert(id.clone());
         self.dirty.room = true;
+        // An older node keeps them awake.
+        let sleepers = self.sleepers.services().cloned();
+        self.dirty.services.extend(sleepers);
         for task in store.tasks_of_node(id) {
             self.dirty.services.insert(task.service.clone());
             if let Some(tracker) = self.tracker.get_mut(&task.service) {

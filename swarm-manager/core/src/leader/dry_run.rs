@@ -16,6 +16,7 @@ impl Leader {
     /// A leader that has nothing left to do about `store`.
     pub(crate) fn for_dry_run(store: &Store) -> Self {
         let mut leader = Self::default();
+        leader.sleepers.is_off = true;
         leader.sync(store);
         leader.dirty = Dirty::default();
         for node in store.nodes() {

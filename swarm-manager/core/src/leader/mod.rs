@@ -27,6 +27,7 @@ use alloc::{
 use core::time::Duration;
 
 use swarm_model::{
+    assignments::Activity,
     id::{NodeId, Random, ServiceId, TaskId},
     store::{Capacity, Draft, Store, Transaction},
     time::Timestamp,
@@ -35,7 +36,9 @@ use swarm_model::{
 use crate::{
     ca::{finish_rotation, forget_ended},
     dispatch::HeartbeatTimes,
-    orchestrator::{Programmed, SlotTracker, Wait, cron::CronTimers, rebalance::Rebalancer},
+    orchestrator::{
+        Programmed, SlotTracker, Wait, cron::CronTimers, rebalance::Rebalancer, sleep::Sleepers,
+    },
     scheduler::Placements,
     volume_moves, volumes,
 };
@@ -76,6 +79,7 @@ pub struct Leader {
     /// Services whose rollouts wait, and the services that they wait for.
     held: BTreeMap<ServiceId, BTreeSet<ServiceId>>,
     cron: CronTimers,
+    sleepers: Sleepers,
     /// What runs where, for the scheduler.
     placements: Placements,
     rebalancer: Rebalancer,
@@ -258,6 +262,27 @@ impl Leader {
     /// Notes that a node's kernel reflects the store at `index`, see [`crate::dispatch::Progress`].
     pub fn programmed(&mut self, node: &NodeId, index: u64) {
         self.programmed.note(node, index);
+    }
+
+    /// Takes a node's reports about services that may sleep.
+    pub fn note_activities(
+        &mut self,
+        store: &Store,
+        node: &NodeId,
+        reports: Vec<Activity>,
+        uptime: Duration,
+    ) {
+        for report in reports {
+            let id = report.service.clone();
+            if self.sleepers.note(store, node, report, uptime) {
+                self.dirty.services.insert(id);
+            }
+        }
+    }
+
+    /// Whether a service needs a step although the store has not changed.
+    pub fn has_work(&self) -> bool {
+        !self.dirty.services.is_empty()
     }
 
     /// The highest index of the store that a task waits for nodes to reach before it is stopped; 0

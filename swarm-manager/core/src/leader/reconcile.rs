@@ -187,15 +187,14 @@ impl Leader {
         rng: &mut dyn Random,
     ) {
         cron::drive(draft, id, &mut self.cron, uptime);
+        let is_awaited = || self.held.values().any(|it| it.contains(id));
+        let next_phase = self.sleepers.drive(draft, id, is_awaited, uptime);
         let mut tracker = self.tracker.remove(id);
         let (programmed, placements) = (&self.programmed, &self.placements);
         let settled = reconcile_service(draft, id, &mut tracker, programmed, placements, rng);
         self.tracker
             .extend(tracker.map(|tracker| (id.clone(), tracker)));
-        match start_order::awaited(draft, id) {
-            Some(awaited) => drop(self.held.insert(id.clone(), awaited)),
-            None => drop(self.held.remove(id)),
-        }
+        self.note_awaited(draft, id, uptime);
         match settled.wake {
             Some(at) => {
                 let due = uptime.saturating_add(at.since(draft.now()));
@@ -203,10 +202,23 @@ impl Leader {
             }
             None => drop(self.timers.remove(id)),
         }
+        self.wake_at(id, next_phase);
         if settled.waits.is_empty() {
             self.draining.remove(id);
         } else {
             self.draining.insert(id.clone(), settled.waits);
         }
+    }
+
+    /// Notes the services that a rollout waits for. They must not sleep meanwhile.
+    fn note_awaited(&mut self, draft: &Draft<'_>, id: &ServiceId, uptime: Duration) {
+        let before = self.held.remove(id).unwrap_or_default();
+        let awaited = start_order::awaited(draft, id);
+        for other in before.symmetric_difference(&awaited.clone().unwrap_or_default()) {
+            if draft.service(other).is_some_and(|it| it.sleep.is_some()) {
+                self.wake_at(other, Some(uptime));
+            }
+        }
+        self.held.extend(awaited.map(|it| (id.clone(), it)));
     }
 }

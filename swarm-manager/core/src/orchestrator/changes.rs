@@ -20,7 +20,7 @@ use swarm_model::{
     types::{JobStatus, Service, ServiceSpec, TaskState, UpdateState, UpdateStatus, Version},
 };
 
-use super::{cron, start_order, version_notes::note_versions};
+use super::{cron, sleep, start_order, version_notes::note_versions};
 
 /// How many waiting specifications a service keeps besides its own. They must fit into a Raft entry.
 const MAX_WAITING: usize = 6;
@@ -62,6 +62,7 @@ pub(crate) fn update(
     } else {
         start_order::on_update(before, &mut service, is_forced, now);
     }
+    sleep::on_update(before, &mut service, now);
     service
 }
 
@@ -79,6 +80,7 @@ pub(crate) fn roll_back(
         // The earlier author's change goes on waiting.
         service.has_untried_change = !service.waiting_specs.is_empty();
         start_order::on_update(before, &mut service, false, now);
+        sleep::on_update(before, &mut service, now);
         return Some(service);
     }
     let has_way_back = cause.is_none() && before.start_hold.is_none();
@@ -91,6 +93,7 @@ pub(crate) fn roll_back(
         message: cause.unwrap_or_else(|| "manually requested rollback".into()),
     });
     start_order::cancel(&mut service, now);
+    sleep::on_update(before, &mut service, now);
     Some(service)
 }
 
@@ -138,6 +141,7 @@ pub(crate) fn rotate(
         service.author = String::new();
         service.has_untried_change = is_untried(store, before, now);
     }
+    sleep::on_update(before, &mut service, now);
     service
 }
 

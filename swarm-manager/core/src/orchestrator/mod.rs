@@ -18,6 +18,7 @@ mod reaper;
 pub(crate) mod rebalance;
 mod restart;
 mod skipped_nodes;
+pub(crate) mod sleep;
 mod slots;
 pub(crate) mod start_order;
 mod update;
@@ -227,6 +228,16 @@ fn decide(
     placements: &Placements,
     tracker: &mut Option<SlotTracker>,
 ) -> (Plan, Option<SlotSubset>) {
+    if service.is_asleep() {
+        let mut plan = Plan::default();
+        for task in draft.tasks_of_service(&service.id) {
+            if task.is_wanted() {
+                plan.stop(&task.id, TaskState::Shutdown);
+            }
+        }
+        *tracker = None;
+        return (plan, None);
+    }
     let constraints = &service.spec.task.placement.constraints;
     let constraints = swarm_model::constraint::Constraint::parse_all(constraints);
     let context = Context {

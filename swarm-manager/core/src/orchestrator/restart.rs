@@ -49,8 +49,10 @@ pub(super) fn is_filled(slot: &Slot<'_>) -> bool {
 
 /// Whether the last task ended by itself and the policy does not allow another one.
 pub(super) fn is_finished(slot: &Slot<'_>) -> bool {
-    slot.newest()
-        .is_some_and(|task| ended_by_itself(task) && !should_restart(slot, task))
+    let newest = slot
+        .newest()
+        .filter(|it| it.meta.updated_at >= slot.woken_at);
+    newest.is_some_and(|task| ended_by_itself(task) && !should_restart(slot, task))
 }
 
 /// Whether the task's end counts for its restart policy: it was neither stopped nor taken off its
@@ -115,7 +117,8 @@ fn restarts(slot: &Slot<'_>, task: &Task, policy: &RestartPolicy) -> u64 {
     let of_version = slot
         .tasks
         .iter()
-        .filter(|other| other.spec_version == task.spec_version && !other.excused);
+        .filter(|other| other.spec_version == task.spec_version && !other.excused)
+        .filter(|other| other.meta.created_at >= slot.woken_at);
     // The first task of a version is no restart, nor is one that rebalancing has made.
     let replacements = of_version.skip(1).filter(|other| !other.rebalanced);
     let recent = replacements.filter(|other| {

@@ -7,6 +7,7 @@ use alloc::{
 
 use swarm_model::{
     id::NodeId,
+    time::Timestamp,
     types::{Service, ServiceMode, Task, TaskState},
 };
 
@@ -36,6 +37,8 @@ pub(super) struct Slot<'t> {
     pub(super) tasks: Vec<&'t Task>,
     /// Whether they are of one run of a cron job.
     pub(super) is_of_cron_job: bool,
+    /// When the service was last woken. That begins its restart policy anew.
+    pub(super) woken_at: Timestamp,
 }
 
 impl<'t> Slot<'t> {
@@ -72,6 +75,7 @@ impl<'t> Slots<'t> {
         }
         for slot in by_key.values_mut() {
             slot.is_of_cron_job = service.cron.is_some();
+            slot.woken_at = service.woken_at();
             slot.tasks.sort_by(|a, b| {
                 let key = |task: &'t Task| (task.meta.age(), task.spec_version, &task.id);
                 key(a).cmp(&key(b))

@@ -131,7 +131,10 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
         return;
     }
     progress.advance(context, plan);
-    progress.complete(context, plan);
+    // The slots of a service that an update has woken get their first tasks only now.
+    if context.service.sleep.is_none() || plan.created.is_empty() {
+        progress.complete(context, plan);
+    }
 }
 
 /// How many slots one pass may begin to update.

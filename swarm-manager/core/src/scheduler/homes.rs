@@ -83,7 +83,8 @@ fn verdict_at(
         is_predecessor || other.draining || !other.is_wanted()
     });
     let usage = placements.usage_without(&node.id, ending);
-    if !place.is_required && filters.check(&later, &usage).is_err() {
+    let is_given_up = |it: Reason| !(place.waits_for_room && it == Reason::Resources);
+    if !place.is_required && filters.check(&later, &usage).is_err_and(is_given_up) {
         return None;
     }
     let (home, why) = (hostname(draft, &node.id), describe(reason, &node));

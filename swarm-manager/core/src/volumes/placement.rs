@@ -34,8 +34,21 @@ pub(crate) struct Place {
     pub(crate) is_required: bool,
     /// Whether a node that keeps rejecting the task is given up.
     pub(crate) is_tentative: bool,
+    /// Whether the task waits for room there: a service that wakes would have run there all along.
+    pub(crate) waits_for_room: bool,
     /// Until when the task waits for the node, which is down or shuts down.
     pub(crate) awaited_until: Option<Timestamp>,
+}
+
+impl Place {
+    /// Keeps a service that sleeps with its data, on a node that has become full or is paused.
+    fn kept_if(mut self, is_kept: bool) -> Self {
+        self.waits_for_room = is_kept;
+        if is_kept && self.node.spec.availability == Availability::Pause {
+            self.node.spec.availability = Availability::Active;
+        }
+        self
+    }
 }
 
 /// A recorded volume that a task follows.
@@ -114,6 +127,7 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Condi
     {
         return Err(wait);
     }
+    let sleeps = (draft.service(&task.service)).is_some_and(|it| it.sleep.is_some());
     let mut places = Vec::new();
     for one in all.iter().filter(|it| !it.is_taken) {
         let is_free = |node: &NodeId| {
@@ -142,20 +156,26 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Condi
         let nodes = nodes
             .filter(|it| is_free(it))
             .filter_map(|it| draft.node(it));
-        places.extend(nodes.map(|it| place(draft, task, one.volume, it, one.is_required)));
+        places.extend(nodes.map(|it| {
+            let is_own = one.is_own() && it.id == *one.node;
+            let place = place(draft, task, one.volume, it, one.is_required);
+            place.kept_if(sleeps && is_own && one.volume.data == VolumeData::Present)
+        }));
     }
     if places.is_empty() {
         places.extend(place_of_local_data(draft, task).map_err(unavailable)?);
         let copy = replica_copy(draft, task);
         let liked = copy.or_else(|| neighbour(draft, task));
-        places.extend(liked.map(|(volume, node)| Place {
+        let liked = liked.map(|(volume, node)| Place {
             data: format!("volume {}", volume.name),
             node: node.clone(),
             is_required: false,
             // A sick node rejects every task, and keeps those whose data it has.
             is_tentative: copy.is_none() || !node.is_sick(),
+            waits_for_room: false,
             awaited_until: None,
-        }));
+        });
+        places.extend(liked.map(|it| it.kept_if(sleeps && copy.is_some())));
     }
     Ok(places)
 }
@@ -247,6 +267,7 @@ fn place(draft: &Draft<'_>, task: &Task, volume: &Volume, node: &Node, is_requir
         node: node.clone(),
         is_required,
         is_tentative: is_new && live_tasks(draft, &node.id, &volume.name).next().is_none(),
+        waits_for_room: false,
         awaited_until: awaited_until(draft, task, volume, node).filter(|_| !is_required),
     };
     let ignores_pause = is_required || is_back || place.awaited_until.is_some();
@@ -319,6 +340,7 @@ fn place_of_local_data(draft: &Draft<'_>, task: &Task) -> Result<Option<Place>, 
         node,
         is_required: true,
         is_tentative: false,
+        waits_for_room: false,
         awaited_until: None,
     }))
 }

@@ -59,6 +59,13 @@ pub enum Event {
         /// The fact.
         report: VolumeReport,
     },
+    /// An agent reports the use of services that may sleep.
+    Activities {
+        /// The agent's node.
+        node: NodeId,
+        /// One for each service.
+        reports: Vec<swarm_model::assignments::Activity>,
+    },
     /// A node's kernel has programmed a newer index of the store, and the barrier waits for that.
     Programmed {
         /// The agent's node.

@@ -165,9 +165,9 @@ impl<P: Platform> Drive<P> {
     async fn await_event(&mut self, leader: &mut Leader, reports: &mut Reports) -> bool {
         let until = self.raft.uptime() + STEP_PAUSE;
         while let Some(event) = self.events.recv().await {
-            let is_heartbeat = matches!(event, Event::Heartbeat { .. });
+            let is_routine = matches!(event, Event::Heartbeat { .. } | Event::Activities { .. });
             self.handle(leader, reports, event);
-            if !is_heartbeat || self.raft.uptime() >= until {
+            if !is_routine || leader.has_work() || self.raft.uptime() >= until {
                 return true;
             }
         }
@@ -252,6 +252,9 @@ impl<P: Platform> Drive<P> {
                 reports.add(node, Report::Described(*description));
             }
             Event::Volume { node, report } => reports.add(node, Report::Volume(report)),
+            Event::Activities { node, reports } => {
+                leader.note_activities(&store.read(), &node, reports, uptime);
+            }
             Event::Programmed { node, index } => leader.programmed(&node, index),
             Event::Attach {
                 node,

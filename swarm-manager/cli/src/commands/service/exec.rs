@@ -1,8 +1,11 @@
 //! `service exec`: a command in a task on any node.
 
+use std::time::Duration;
+
 use swarm_api::container::exec::ExecCreated;
 use swarm_api::swarm::node::Node;
 use swarm_api::swarm::service::Service;
+use swarm_api::swarm::sleep::wake_path;
 use swarm_api::swarm::task::Task;
 
 use crate::app::App;
@@ -11,6 +14,9 @@ use crate::commands::exec;
 use crate::commands::resolve::node_reference;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
+
+/// The pause between two looks at a service that wakes.
+const POLL: Duration = Duration::from_millis(100);
 
 pub(super) fn flags() -> Vec<Flag> {
     let mut flags = exec::flags();
@@ -66,11 +72,25 @@ async fn named(app: &App, name: &str) -> Result<Vec<Task>, CliError> {
         let task = app.client.get(&format!("/tasks/{name}"), &[]).await;
         return Ok(vec![unless_missing(task)?.ok_or_else(unknown)?]);
     };
+    wake(app, &service).await?;
     let wanted = filters([("service", service.id.as_str())]);
     let mut tasks: Vec<Task> = app.client.get("/tasks", &[("filters", &wanted)]).await?;
     let is_in = |task: &Task, slot: &str| task.slot.to_string() == slot || task.node_id == slot;
     tasks.retain(|task| slot.is_none_or(|slot| is_in(task, slot)) && task.id.starts_with(id));
     Ok(tasks)
+}
+
+/// Wakes a service that sleeps, and waits until a task runs or the wake has failed.
+async fn wake(app: &App, service: &Service) -> Outcome {
+    if matches!(service.sleep_state(), "awake" | "failed") {
+        return Ok(());
+    }
+    app.client.send(&wake_path(&service.id), &[], &()).await?;
+    let path = format!("/services/{}", service.id);
+    while app.client.get::<Service>(&path, &[]).await?.sleep_state() == "waking" {
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(())
 }
 
 fn unless_missing<T>(response: Result<T, CliError>) -> Result<Option<T>, CliError> {

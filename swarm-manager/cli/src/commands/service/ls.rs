@@ -105,6 +105,9 @@ fn replicas(service: &Service) -> String {
             let total = desired + completed;
             format!("{running}/{desired} ({completed}/{total} completed)")
         }
+        "replicated" if matches!(service.sleep_state(), "asleep" | "waking") => {
+            format!("{running}/{desired} ({})", service.sleep_state())
+        }
         "replicated" if most > 0 => format!("{running}/{desired} (max {most} per node)"),
         _ => format!("{running}/{desired}"),
     }

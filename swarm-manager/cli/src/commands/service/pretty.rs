@@ -37,6 +37,9 @@ pub(super) fn show(
     } else if let Some(status) = &service.update_status {
         update_status(&mut page, status, now);
     }
+    if service.sleep_status.is_some() {
+        page.line("Sleep:\t\t", service.sleep_state());
+    }
     if !service.decisions.is_empty() {
         page.heading("Decisions:");
         page.heading(&decisions::lines(&service.decisions, now).join("\n"));

@@ -51,6 +51,7 @@ pub fn task_counts(store: &Store, service: &Service, now: Timestamp) -> TaskCoun
         counts.completed = completed_slots(store, service);
     }
     counts.desired = match service.spec.mode {
+        ServiceMode::Replicated { .. } if service.is_asleep() => 0,
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
         ServiceMode::Global | ServiceMode::GlobalJob => nodes.len() as u64,

@@ -89,6 +89,7 @@ pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), Control
     review::check(Kind::Task, &spec.task.container.labels).map_err(invalid)?;
     traffic::check(spec).map_err(|error| invalid(error.to_string()))?;
     policy::check_service(spec).map_err(|error| invalid(error.to_string()))?;
+    swarm_model::labels::sleep::check(spec).map_err(invalid)?;
     mode(spec)?;
     for update in spec.update.iter().chain(&spec.rollback) {
         update_config(update)?;

@@ -123,7 +123,7 @@ fn is_up(node: &Node) -> bool {
 
 /// The nodes that may send connections on a network: those with a task or a standalone container
 /// on it. Every node carries the ingress network.
-fn senders(draft: &Draft<'_>, network: &NetworkId) -> Vec<NodeId> {
+pub(super) fn senders(draft: &Draft<'_>, network: &NetworkId) -> Vec<NodeId> {
     let ingress = draft.ingress_network().map(|network| &network.id);
     let nodes: BTreeSet<&NodeId> = if Some(network) == ingress {
         draft.nodes().map(|node| &node.id).collect()

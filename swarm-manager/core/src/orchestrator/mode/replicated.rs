@@ -44,7 +44,7 @@ pub(in crate::orchestrator) fn decide(
     for (key, slot) in &kept_slots {
         restart::reconcile_slot(context, key, slot, true, plan);
     }
-    add_missing(context, &kept, stable, replicas, plan);
+    add_missing(context, slots, &kept, stable, replicas, plan);
     for (key, slot) in &slots.by_key {
         // Removes all tasks of slots that were scaled away, and of dead slots whose number was not
         // used again.
@@ -136,6 +136,7 @@ impl KeepPriority {
 
 fn add_missing(
     context: Context<'_>,
+    slots: &Slots<'_>,
     kept: &BTreeSet<SlotKey>,
     stable: &BTreeSet<SlotKey>,
     replicas: u64,
@@ -153,6 +154,13 @@ fn add_missing(
         .filter(|key| !stable.contains(key) && !kept.contains(key));
     // The next step adds the rest, so that no transaction is too large.
     for key in free.take(missing.min(context.draft.capacity().objects)) {
-        plan.create(NewTask::at_once(key));
+        // The task that a sleep has stopped may still have the slot's files open.
+        let mut earlier = slots.by_key.get(&key).into_iter().flat_map(|it| &it.tasks);
+        let waits =
+            context.service.sleep.is_some() && earlier.any(|it| !it.status.state.is_terminal());
+        plan.create(NewTask {
+            waits,
+            ..NewTask::at_once(key)
+        });
     }
 }

@@ -16,6 +16,7 @@ mod node_drain;
 mod rollback;
 mod shutdown;
 mod sick_nodes;
+mod sleep;
 mod unschedulable;
 mod update_config;
 

@@ -238,6 +238,10 @@ impl Control for ControlApi {
         services::remove(&self.for_author(&request), request.into_inner()).await
     }
 
+    async fn wake_service(&self, request: Request<wire::Reference>) -> Reply<wire::Empty> {
+        services::wake(&self.for_author(&request), request.into_inner()).await
+    }
+
     async fn list_networks(&self, _: Request<wire::Empty>) -> Reply<Items<wire::Network>> {
         networks::list(self).await
     }

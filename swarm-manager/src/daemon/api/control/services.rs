@@ -116,6 +116,15 @@ pub(super) async fn update(
     api.stored(|store| store.service(&id).cloned())
 }
 
+pub(super) async fn wake(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
+    api.write(|store, now| {
+        let service = swarm_model::requests::find_service(store, &request.text)?;
+        Ok(((), control::wake_service(service, now)))
+    })
+    .await?;
+    Ok(Response::new(wire::Empty {}))
+}
+
 pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
     let reference = request.text;
     api.write(|store, now| {

@@ -176,6 +176,7 @@ async fn first_message(incoming: &mut Streaming<wire::AgentMessage>) -> Result<H
         | AgentEvent::Programmed(_)
         | AgentEvent::Description(_)
         | AgentEvent::Volume(_)
+        | AgentEvent::Activities(_)
         | AgentEvent::Goodbye => Err(Status::invalid_argument(
             "the first message of a session must be a hello",
         )),

@@ -329,6 +329,7 @@ impl Session {
                 description: Box::new(description),
             },
             AgentEvent::Volume(report) => Event::Volume { node, report },
+            AgentEvent::Activities(reports) => Event::Activities { node, reports },
             AgentEvent::Goodbye => return Err(End::Agent(Left::ForGood)),
             AgentEvent::Hello(_) => {
                 let text = "a session has one hello";

@@ -9,7 +9,10 @@ use swarm_model::{
     requests::{Problem, ProblemKind, port_conflicts::name, public_error},
     store::Store,
     time::Timestamp,
-    types::{Condition, ConditionKind, Node, NodeState, Service, Task, TaskState, UpdateState},
+    types::{
+        Condition, ConditionKind, Node, NodeState, Service, SleepPhase, Task, TaskState,
+        UpdateState,
+    },
 };
 
 use super::GRACE;
@@ -180,12 +183,14 @@ impl Review<'_> {
         task.status.conditions().iter().any(is_bad)
     }
 
-    /// Whether no task is meant to run now: between the runs of a cron job, and while a first
-    /// rollout waits for other services.
+    /// Whether no task is meant to run now: between the runs of a cron job, while a first rollout
+    /// waits for other services, and while the service sleeps.
     fn is_idle(&self) -> bool {
         let service = self.service;
         let is_held = service.start_hold.is_some() && service.spec_in_force().is_none();
-        is_held || (service.cron.as_ref()).is_some_and(|it| it.running().is_none())
+        is_held
+            || service.is_asleep()
+            || (service.cron.as_ref()).is_some_and(|it| it.running().is_none())
     }
 
     /// Replicas that merely start, as in a rollout, are no problem.
@@ -197,6 +202,11 @@ impl Review<'_> {
         let is_job = self.service.spec.mode.is_job();
         let problem = if is_job {
             self.problem(ProblemKind::JobFailed, "the job has not completed")
+        } else if self.service.sleep_phase() == Some(SleepPhase::Failed) {
+            Problem {
+                is_error: true,
+                ..self.problem(ProblemKind::WakeFailed, "it does not wake")
+            }
         } else if counts.running < counts.desired {
             let summary = format!("{} of {} replicas run", counts.running, counts.desired);
             Problem {
@@ -223,6 +233,7 @@ impl Review<'_> {
         let mut waiting = all.filter(|task| is_live(task));
         let stuck = waiting.clone().find(|task| self.is_stuck(task));
         let failures = empty.iter().filter_map(|slot| last_failure(slot));
+        let failures = failures.filter(|it| it.meta.updated_at >= self.service.woken_at());
         if let Some(task) = stuck.or_else(|| failures.max_by_key(|task| task.status.timestamp)) {
             return Some(with_error_of(problem, task));
         }

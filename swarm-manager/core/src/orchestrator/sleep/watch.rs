@@ -1,0 +1,190 @@
+//! The reports about one service, and the phase that follows from them. All times are uptimes of
+//! the leader.
+
+use alloc::{collections::BTreeMap, string::String};
+use core::time::Duration;
+
+use swarm_model::{
+    assignments::Activity,
+    feature_level,
+    id::NodeId,
+    limits::sanitize,
+    store::Draft,
+    types::{NodeState, Service, SleepPhase, SleepStatus, Task, TaskState, WAKE_TIMEOUT},
+};
+
+use crate::orchestrator::{barrier::senders, is_updating, update::is_paused};
+
+/// How long a round of reports may take. New connections wait meanwhile.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
+/// After so many intervals, a node's report is missing.
+const MISSED_REPORTS: u32 = 3;
+/// Docker's client watches new tasks for the update's monitor time, and polls.
+const CLIENT_DELAY: Duration = Duration::from_secs(5);
+/// The longest name of a client, in bytes.
+const CLIENT_BYTES: usize = 100;
+
+pub(super) enum Verdict {
+    /// The phase stays, at most until then.
+    Stay(Option<Duration>),
+    /// This party needs the service.
+    Wake(String),
+    Enter(SleepPhase),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// When the service was last in use, or not settled.
+    active_at: Duration,
+    /// The serial of the phase, and when the leader first saw it.
+    phase: Option<(u64, Duration)>,
+    /// The version of the specification, and when all its tasks first ran.
+    deployed: Option<(u64, Duration)>,
+    was_settled: bool,
+    /// Whether a node has reported use since the service was closed.
+    is_disturbed: bool,
+    client: Option<String>,
+    /// The serial and the time of each node's last report.
+    heard: BTreeMap<NodeId, (u64, Duration)>,
+}
+
+impl Watch {
+    pub(super) fn new(uptime: Duration) -> Self {
+        Self {
+            active_at: uptime,
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether the report may change the phase now.
+    pub(super) fn note(
+        &mut self,
+        node: &NodeId,
+        phase: SleepPhase,
+        report: Activity,
+        uptime: Duration,
+    ) -> bool {
+        self.heard.insert(node.clone(), (report.serial, uptime));
+        if report.is_active || report.client.is_some() {
+            (self.active_at, self.is_disturbed) = (uptime, true);
+        }
+        if let Some(mut client) = report.client.filter(|_| phase.is_closed()) {
+            client.truncate(client.floor_char_boundary(CLIENT_BYTES));
+            sanitize(&mut client);
+            self.client.get_or_insert(client);
+        }
+        matches!(phase, SleepPhase::Draining | SleepPhase::Checking) || self.client.is_some()
+    }
+
+    pub(super) fn judge(
+        &mut self,
+        draft: &Draft<'_>,
+        service: &Service,
+        is_awaited: bool,
+        uptime: Duration,
+    ) -> Verdict {
+        let Some(status) = &service.sleep else {
+            return Verdict::Stay(None);
+        };
+        self.phase.take_if(|it| it.0 != status.serial);
+        let began = self.phase.get_or_insert((status.serial, uptime)).1;
+        let need = if is_awaited {
+            Some("a rollout that waits for it")
+        } else if feature_level::check_nodes(draft.base(), "", feature_level::SLEEP).is_err() {
+            Some("a node that is older than 0.6.0")
+        } else {
+            None
+        };
+        let is_settled = need.is_none() && is_settled(draft, service);
+        if !(core::mem::replace(&mut self.was_settled, is_settled) && is_settled) {
+            self.active_at = uptime;
+        }
+        if !status.phase.is_closed() {
+            (self.client, self.is_disturbed) = (None, false);
+        } else if let Some(by) = self.client.as_deref().or(need) {
+            return Verdict::Wake(by.into());
+        }
+        match status.phase {
+            SleepPhase::Awake if is_settled => self.while_awake(draft, service, status, uptime),
+            SleepPhase::Draining | SleepPhase::Checking => {
+                let end = began.saturating_add(ROUND_TIMEOUT);
+                if self.is_disturbed || !is_settled || uptime >= end {
+                    self.active_at = uptime;
+                    Verdict::Enter(SleepPhase::Awake)
+                } else if !self.all_report(draft, service, |it| it.0 == status.serial) {
+                    Verdict::Stay(Some(end))
+                } else if status.phase == SleepPhase::Draining {
+                    Verdict::Enter(SleepPhase::Checking)
+                } else {
+                    Verdict::Enter(SleepPhase::Asleep)
+                }
+            }
+            SleepPhase::Waking | SleepPhase::Failed
+                if (draft.tasks_of_service(&service.id)).any(|it| serves(draft, it)) =>
+            {
+                Verdict::Enter(SleepPhase::Awake)
+            }
+            SleepPhase::Waking => match began.saturating_add(WAKE_TIMEOUT) {
+                end if uptime < end => Verdict::Stay(Some(end)),
+                _ => Verdict::Enter(SleepPhase::Failed),
+            },
+            SleepPhase::Awake | SleepPhase::Asleep | SleepPhase::Failed => Verdict::Stay(None),
+        }
+    }
+
+    fn while_awake(
+        &mut self,
+        draft: &Draft<'_>,
+        service: &Service,
+        status: &SleepStatus,
+        uptime: Duration,
+    ) -> Verdict {
+        let version = service.spec_version;
+        self.deployed.take_if(|it| it.0 != version);
+        let deployed = self.deployed.get_or_insert((version, uptime)).1;
+        let monitor = service.spec.update.clone().unwrap_or_default().monitor;
+        let due = (self.active_at.saturating_add(status.after))
+            .max(deployed.saturating_add(monitor.saturating_add(CLIENT_DELAY)));
+        if uptime < due {
+            return Verdict::Stay(Some(due));
+        }
+        let interval = status.report_interval();
+        let oldest = uptime.saturating_sub(interval * MISSED_REPORTS);
+        self.heard.retain(|_, it| it.1 >= oldest);
+        if self.all_report(draft, service, |it| it.0 == status.serial) {
+            Verdict::Enter(SleepPhase::Draining)
+        } else {
+            Verdict::Stay(Some(uptime.saturating_add(interval)))
+        }
+    }
+
+    /// Whether every node that may send the service a connection has made such a report.
+    fn all_report(
+        &self,
+        draft: &Draft<'_>,
+        service: &Service,
+        counts: impl Fn(&(u64, Duration)) -> bool,
+    ) -> bool {
+        let vips = service.endpoint.iter().flat_map(|it| &it.virtual_ips);
+        vips.flat_map(|vip| senders(draft, &vip.network))
+            .all(|node| self.heard.get(&node).is_some_and(&counts))
+    }
+}
+
+fn serves(draft: &Draft<'_>, task: &Task) -> bool {
+    task.is_wanted()
+        && task.status.state == TaskState::Running
+        && !task.draining
+        && (draft.node(&task.node)).is_some_and(|it| it.status.state != NodeState::Down)
+}
+
+/// Whether all replicas run, and no rollout is unfinished. Sleep would hide a fault.
+fn is_settled(draft: &Draft<'_>, service: &Service) -> bool {
+    let mut wanted = (draft.tasks_of_service(&service.id)).filter(|it| it.is_wanted());
+    let serving = wanted.try_fold(0, |count, it| serves(draft, it).then_some(count + 1));
+    serving.is_some()
+        && serving == service.spec.mode.concurrent_tasks()
+        && service.start_hold.is_none()
+        && !is_updating(service)
+        && !is_paused(service)
+}
