@@ -30,6 +30,7 @@ pub mod notifications;
 pub mod redaction;
 pub mod release;
 pub mod secret_drivers;
+pub mod sleep;
 pub mod standby;
 pub mod volumes;
 pub mod worker;

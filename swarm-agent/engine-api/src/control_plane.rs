@@ -143,6 +143,9 @@ pub trait ControlPlane: Send + Sync + 'static {
         dry_run: bool,
     ) -> Result<RebalancePlan, ControlError>;
 
+    /// Starts the tasks of a service that sleeps.
+    async fn wake_service(&self, id: &ServiceId) -> Result<(), ControlError>;
+
     /// Removes a service and its tasks.
     async fn remove_service(&self, id: &ServiceId) -> Result<(), ControlError>;
 

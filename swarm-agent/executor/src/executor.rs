@@ -141,6 +141,10 @@ pub trait Executor: ImageStore + fmt::Debug {
     async fn exec(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecOutput, Error>;
     /// Runs a command in a running container and streams what it prints.
     async fn exec_stream(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecStream, Error>;
+    /// Whether a client still reads the output of such a command.
+    fn has_exec_session(&self, _id: &ContainerId) -> bool {
+        false
+    }
 
     /// The files of a container with its volumes and bind mounts, whether it runs or not.
     async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error>;

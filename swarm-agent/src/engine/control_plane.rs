@@ -191,6 +191,10 @@ impl ControlPlane for Cluster {
         self.writer().rebalance_services(references, dry_run).await
     }
 
+    async fn wake_service(&self, id: &ServiceId) -> Result<(), ControlError> {
+        self.writer().wake_service(id.as_str()).await
+    }
+
     async fn remove_service(&self, id: &ServiceId) -> Result<(), ControlError> {
         self.writer().remove_service(id.as_str()).await
     }

@@ -4,22 +4,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     net::{IpAddr, Ipv4Addr},
-    os::fd::{AsFd as _, OwnedFd},
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::Duration,
 };
 
+use swarm_abi::maps::{Announcement, names};
 use swarm_agent_core::datapath::{EndpointSpec, InterfaceSpec, Owner};
-use swarm_agent_datapath::AnnouncementRing;
 use swarm_agent_net::{AppliedSandbox, NetError, Netlink, NetlinkMonitor, Sandboxes, multicast};
 use swarm_model::{
     id::NetworkId,
     types::{Announcements, FloatingAddress, GroupMembership},
 };
 use tokio::{
-    io::{Interest, unix::AsyncFd},
     sync::{mpsc, watch},
     time::sleep,
 };
@@ -91,7 +88,10 @@ impl Announcer {
 
     /// Runs while the programs are loaded.
     pub(super) async fn follow(self, bpffs: PathBuf, sandboxes: Sandboxes, plane: DataPlane) {
-        let (mut ring, signal) = match open(&bpffs) {
+        let (mut ring, signal) = match super::rings::open::<Announcement>(
+            &bpffs,
+            names::ANNOUNCEMENTS,
+        ) {
             Ok(opened) => opened,
             Err(error) => {
                 return warn!(%error, "cannot follow the containers' multicast groups and floating addresses");
@@ -116,7 +116,7 @@ impl Announcer {
             sleep(MIN_PAUSE).await;
             tokio::select! {
                 Ok(mut ready) = signal.readable() => {
-                    stale.extend(&mut ring);
+                    stale.extend(ring.by_ref().map(|it| it.ifindex));
                     ready.clear_ready();
                 }
                 Some(ifindex) = readdressed.recv() => stale.extend([ifindex]),
@@ -154,17 +154,6 @@ impl Announcer {
 }
 
 /// The ring buffer, and a descriptor that is readable with it.
-fn open(bpffs: &Path) -> io::Result<(AnnouncementRing, AsyncFd<OwnedFd>)> {
-    let ring = AnnouncementRing::open(bpffs).map_err(io::Error::other)?;
-    let descriptor = ring.as_fd().try_clone_to_owned()?;
-    #[expect(
-        deprecated,
-        reason = "an owned descriptor stays open, and the successor is unsafe"
-    )]
-    let signal = AsyncFd::with_interest(descriptor, Interest::READABLE)?;
-    Ok((ring, signal))
-}
-
 /// The tasks that wait for address changes in containers, by the index of a container's first veth.
 type Monitors = BTreeMap<u32, AbortOnDropHandle<()>>;
 

@@ -99,6 +99,8 @@ impl Network {
         let (announcer, bpffs) = (self.announcer.clone(), self.options.bpffs.clone());
         let announcements = announcer.follow(bpffs, sandboxes.clone(), plane.clone());
         watchers.spawn(swarm_loops::supervised("announcements", announcements));
+        let wakes = self.wakes.follow(self.options.bpffs.clone());
+        watchers.spawn(swarm_loops::supervised("wakes", wakes));
         let big_tcp = big_tcp::follow(netlink.clone(), sandboxes, own);
         watchers.spawn(swarm_loops::supervised("big-tcp", big_tcp));
         if let Some(ifindex) = vxlan {

@@ -30,6 +30,7 @@ mod overlay;
 mod parents;
 pub(crate) mod plugins;
 pub(crate) mod probes;
+mod rings;
 mod standalone;
 #[cfg(test)]
 mod tests;
@@ -117,6 +118,7 @@ pub(crate) struct Network {
     host_address: watch::Sender<Option<Ipv4Addr>>,
     gateway: Gateway,
     announcer: Announcer,
+    pub(crate) wakes: rings::Wakes,
     /// Those of the last plan; empty outside a swarm.
     assignments: watch::Sender<Arc<Assignments>>,
     /// Whether an earlier agent has connected tasks of which this one has no plan.
@@ -138,6 +140,7 @@ impl Network {
             gateway: Gateway::new(netlink.clone(), plane.clone()),
             plugins: Arc::new(NetworkPlugins::open(options, plugins, netlink.clone())?),
             announcer: Announcer::default(),
+            wakes: rings::Wakes::new(),
             assignments: watch::Sender::default(),
             has_unknown_tasks: AtomicBool::default(),
             plane,

@@ -15,6 +15,7 @@ mod persist;
 pub(crate) mod registry_auth;
 mod runner;
 mod shutdown;
+mod sleep;
 pub(crate) mod spec;
 mod sweep;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use swarm_agent_core::{
     datapath::Owner,
     notifications::{Notification, PeerNotifications, avoid, withdraw},
+    sleep::{GivenUp, give_up},
 };
 use swarm_agent_executor::{Container, Executor, KeyedLock};
 use swarm_agent_net::dns::SharedNames;
@@ -155,6 +157,9 @@ pub(crate) struct Worker {
     clearing: Option<oneshot::Sender<()>>,
     /// Set once the host goes down.
     shutdown: Option<Shutdown>,
+    /// For [`sleep`], which returns the services whose clients have waited in vain.
+    sleep_inputs: watch::Sender<sleep::Inputs>,
+    given_up: watch::Sender<GivenUp>,
 }
 
 impl Worker {
@@ -196,6 +201,8 @@ impl Worker {
             sweep: None,
             clearing: None,
             shutdown: None,
+            sleep_inputs: watch::Sender::default(),
+            given_up: watch::Sender::default(),
         };
         worker.adopt_containers().await;
         restore_leases(&worker.local, &worker.host.network);
@@ -217,6 +224,10 @@ impl Worker {
         let ingress = async move { host.ingress.run(&host.network).await };
         let _ingress = AbortOnDropHandle::new(swarm_loops::spawn("ingress-address", ingress));
         let mut lost = self.host.ingress.lost.subscribe();
+        let (mut inputs, mut given_up) = (self.sleep_inputs.subscribe(), self.given_up.subscribe());
+        inputs.mark_changed();
+        let sleepers = sleep::run(Arc::clone(&self.host), inputs, self.given_up.clone());
+        let _sleepers = AbortOnDropHandle::new(swarm_loops::spawn("sleep", sleepers));
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut commands, mut batch) = (Vec::new(), Vec::new());
@@ -236,6 +247,7 @@ impl Worker {
                     }
                 }
                 Ok(()) = lost.changed(), if !self.assignments.is_empty() => drop(self.follow().await),
+                Ok(()) = given_up.changed(), if !self.assignments.is_empty() => drop(self.follow().await),
                 () = Shutdown::next_poll(self.shutdown.as_mut()) => self.poll_shutdown().await,
                 () = self.persister.written() => self.resume_after_write().await,
             }
@@ -261,6 +273,7 @@ impl Worker {
         match command {
             Command::Connected(session) => {
                 self.host.volumes.connected(session.clone());
+                (self.sleep_inputs).send_modify(|it| it.session = Some(session.clone()));
                 self.session = Some(session);
                 let all = self
                     .local
@@ -429,6 +442,13 @@ impl Worker {
                 false
             }
         };
+        if programmed {
+            let live = (self.local.iter()).filter(|(_, it)| !it.status.state.is_terminal());
+            let containers = live.map(|(id, it)| (id.clone(), it.container_id.clone()));
+            self.sleep_inputs.send_modify(|inputs| {
+                (inputs.set, inputs.containers) = (Arc::clone(&in_service), containers.collect());
+            });
+        }
         if self.awaits_disk {
             self.follow_names(&in_service);
             return programmed;
@@ -461,6 +481,7 @@ impl Worker {
         for node in self.host.ingress.lost.borrow().iter().flatten() {
             avoid(&mut set, node);
         }
+        give_up(&mut set, &self.given_up.borrow());
         set
     }
 

@@ -5,7 +5,7 @@ use core::net::Ipv4Addr;
 
 use swarm_abi::{
     Addr,
-    maps::{CLIENT_AFFINITY, INGRESS_VNI, PER_PACKET, ServiceKey, ServiceValue},
+    maps::{CLIENT_AFFINITY, INGRESS_VNI, PER_PACKET, ServiceKey, ServiceValue, WAKES},
 };
 use swarm_model::{
     assignments::ServiceInfo,
@@ -16,11 +16,12 @@ use swarm_model::{
 };
 
 use super::{
-    desired::DesiredMaps,
+    desired::{DesiredMaps, flag},
     facts::{LocalInterface, Owner},
     maglev::Weighting,
     numbers::numbers,
     party,
+    policy::Scope,
     view::View,
 };
 
@@ -156,12 +157,14 @@ fn vips(
     // The packet path rejects new connections to a removed service.
     let is_per_packet = service.per_packet || service.removed;
     let flags = by_client(&service.labels) | if is_per_packet { PER_PACKET } else { 0 };
+    let flags = flags | flag(service.holds_clients(), WAKES);
     let party = party::of_service(&service.id);
     for vip in virtual_ips {
         let entry = tables.get(&Balanced::Service(&service.id, &vip.network));
         let (Some(network), Some(table)) = (view.allocations.get(&vip.network), entry) else {
             continue;
         };
+        let policy = (view.policies).number(Scope::Incoming(Some(&service.id), Some(&vip.network)));
         let ipv6 = network.ipv6_of(vip.address).map(Addr::from);
         for addr in ipv6.into_iter().chain([vip.address.into()]) {
             let key = ServiceKey {
@@ -174,6 +177,7 @@ fn vips(
                 backend_count: 0,
                 flags,
                 party,
+                policy: if service.holds_clients() { policy } else { 0 },
             });
         }
     }

@@ -15,7 +15,7 @@ mod maglev;
 mod maintenance;
 mod names;
 mod numbers;
-mod party;
+pub(crate) mod party;
 mod plan;
 mod policy;
 mod socket_lb;
@@ -26,7 +26,7 @@ mod view;
 pub use bypassed::{HostRules, RoutingRule, RuleInput};
 pub use desired::DesiredMaps;
 pub use diff::{MapDelta, diff};
-pub use edges::{EdgeReader, EdgeReading, IdleEdges, edge_quotas};
+pub use edges::{EdgeReader, EdgeReading, IdleEdges, LastUses, edge_quotas};
 pub use ejections::ejected_tasks;
 pub use endpoint::{
     EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface, link_local,

@@ -8,7 +8,7 @@ use swarm_model::{
     id::{ID_LEN, NodeId, ServiceId},
 };
 
-pub(super) fn of_service(id: &ServiceId) -> u32 {
+pub(crate) fn of_service(id: &ServiceId) -> u32 {
     number(id.as_str())
 }
 

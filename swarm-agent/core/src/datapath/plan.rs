@@ -216,7 +216,9 @@ impl Planner {
         let mut flags = 0;
         if let Some(frontends) = self.frontends.get(on) {
             let allocation = assignments.network(network).and_then(|it| it.allocation);
-            let backends = allocation.map(|it| frontends.backends(it.vni, &active, node));
+            let open = (assignments.service(service)).map(|it| it.backends(all.iter().copied()));
+            let open = open.unwrap_or_default();
+            let backends = allocation.map(|it| frontends.backends(it.vni, &open, node));
             let backends = backends.unwrap_or_default();
             let peers = services::peers(assignments, &all, node);
             frontends.write(&backends, &peers, &mut self.draft);

@@ -94,7 +94,7 @@ impl Iterator for Watch {
     unsafe_code,
     reason = "aya gives the records of a ring buffer as bytes"
 )]
-pub(super) fn split<T: Pod>(record: &[u8]) -> Option<(T, &[u8])> {
+pub(crate) fn split<T: Pod>(record: &[u8]) -> Option<(T, &[u8])> {
     let (head, rest) = record.split_at_checked(size_of::<T>())?;
     // SAFETY: `head` is as long as a `T`, which is plain data and may be read from any address.
     Some((unsafe { head.as_ptr().cast::<T>().read_unaligned() }, rest))

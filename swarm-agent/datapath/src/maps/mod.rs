@@ -1,7 +1,6 @@
 //! Typed access to the eBPF maps: the trait [`store::MapStore`], its implementation for the pinned
 //! maps, and the tables that the agent writes.
 
-pub(crate) mod announcements;
 pub(crate) mod bans;
 mod copies;
 pub(crate) mod counters;
@@ -13,6 +12,7 @@ pub(crate) mod fake;
 pub mod flow_table;
 pub(crate) mod grants;
 pub mod kernel;
+pub(crate) mod ring;
 
 pub(crate) mod pressure;
 pub mod store;

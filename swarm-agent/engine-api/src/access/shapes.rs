@@ -136,6 +136,7 @@ pub(crate) const SERVICE: Shape = shape!("ID CreatedAt UpdatedAt",
     "CronStatus": shape!("NextRun Delayed LastSuccess UpdatedAt",
         "LastRun": shape!("ScheduledAt StartedAt EndedAt State"),
     ),
+    "SleepStatus": shape!("State Since WokenAt view:WokenBy"),
     "UpdateStatus": shape!("State StartedAt CompletedAt view:Message"),
     "Decisions": shape!("Time Controller Action Outcome TaskID view:Message"),
 );

@@ -65,7 +65,8 @@ pub trait Images: Send + Sync + 'static {
 
     /// The local images that services need, as last assigned. `None` without assignments.
     fn assigned_digests(&self) -> Option<BTreeSet<String>>;
-    /// The references of the images that the promotion of a standby copy would need.
+    /// The references of the images that the promotion of a standby copy, or the wake of a
+    /// service, would need.
     fn standby_images(&self) -> Vec<String>;
     /// Pulls an image. Dropping the stream cancels the pull.
     fn pull_image(

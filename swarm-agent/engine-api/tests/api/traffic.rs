@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 use swarm_model::id::NodeId;
-use tokio::{io::AsyncBufReadExt as _, net::UnixStream};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _},
+    net::UnixStream,
+};
 
 use crate::access::{begin, read_status};
 use crate::support::{
@@ -34,6 +37,21 @@ async fn a_report_has_the_rows_of_nodes_that_reply_and_the_failures_of_the_other
         let warning = report["Warning"].as_str().unwrap();
         let expected = format!("no report from node {worker}: {message}");
         assert_eq!(warning.lines().next(), Some(expected.as_str()));
+    }
+}
+
+#[tokio::test]
+async fn only_an_admin_sees_the_names_that_a_task_has_queried() {
+    use swarm_agent_engine_api::Role;
+    let engine = Engine::start(World::manager()).await;
+    for role in [Role::View, Role::Release, Role::Admin] {
+        let stream = engine.user(role).connect().await;
+        let mut stream = begin(stream, "GET /traffic/policy", "Connection: close\r\n").await;
+        assert_eq!(read_status(&mut stream).await, 200);
+        let mut text = String::new();
+        drop(stream.read_to_string(&mut text).await);
+        assert!(text.contains("Verdict"), "{text}");
+        assert_eq!(text.contains("secret.example"), role == Role::Admin);
     }
 }
 

@@ -43,6 +43,7 @@ use swarm_agent_volumes::plugin::PluginVolumes;
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::dir_tree::make_private;
 use swarm_executor_base::sys::keyed_lock::KeyedLock;
+use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
 use swarm_model::health_check::Health;
 use swarm_model::standalone::runtime::RuntimeOptions;
@@ -159,6 +160,8 @@ pub struct ContainerdExecutor {
     /// Watches events, removes unused images, and finishes interrupted operations.
     watchers: [JoinHandle<()>; 3],
     last_trial: tokio::sync::Mutex<Option<trial::Trial>>,
+    /// The commands of users, each with a token that its output holds.
+    exec_sessions: std::sync::Mutex<Vec<(ContainerId, std::sync::Weak<()>)>>,
 }
 
 /// What the parts of this module share.
@@ -225,6 +228,7 @@ impl ContainerdExecutor {
             engine,
             watchers,
             last_trial: tokio::sync::Mutex::default(),
+            exec_sessions: std::sync::Mutex::default(),
         })
     }
 
@@ -378,11 +382,22 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn exec(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecOutput, Error> {
-        container::exec::collect(self.exec_stream(id, spec).await?, id).await
+        container::exec::collect(Engine::exec_stream(&self.engine, id, spec).await?, id).await
     }
 
     async fn exec_stream(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecStream, Error> {
-        Engine::exec_stream(&self.engine, id, spec).await
+        let mut stream = Engine::exec_stream(&self.engine, id, spec).await?;
+        let (token, mut sessions) = (Arc::new(()), lock(&self.exec_sessions));
+        sessions.retain(|(_, token)| token.strong_count() > 0);
+        sessions.push((id.clone(), Arc::downgrade(&token)));
+        drop(sessions);
+        stream.output = stream.output.inspect(move |_| _ = &token).boxed();
+        Ok(stream)
+    }
+
+    fn has_exec_session(&self, id: &ContainerId) -> bool {
+        let sessions = lock(&self.exec_sessions);
+        (sessions.iter()).any(|(known, token)| known == id && token.strong_count() > 0)
     }
 
     async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error> {

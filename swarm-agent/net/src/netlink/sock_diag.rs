@@ -1,7 +1,7 @@
 //! The listening ports and the connections of a namespace, from the kernel's list of sockets
 //! (sock_diag(7)).
 
-use std::{collections::BTreeSet, io};
+use std::{collections::BTreeSet, io, net::IpAddr};
 
 use futures::StreamExt as _;
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
@@ -83,6 +83,26 @@ impl Sockets {
                 .sum::<usize>();
         }
         Ok(count)
+    }
+
+    /// The clients of the TCP connections that other hosts have opened.
+    pub async fn clients(&self) -> Result<BTreeSet<IpAddr>, NetError> {
+        /// A server may have closed its listener. No outgoing connection gets a port below this.
+        const FIRST_EPHEMERAL: u16 = 32_768;
+        let open = StateFlags::all() - StateFlags::LISTEN - StateFlags::TIME_WAIT;
+        let open = open - StateFlags::SYN_SENT - StateFlags::CLOSE;
+        let (mut listening, mut sockets) = (BTreeSet::new(), Vec::new());
+        for family in [AF_INET, AF_INET6] {
+            let listeners = self.list(family, IPPROTO_TCP, StateFlags::LISTEN).await?;
+            listening.extend(reachable_ports(&listeners));
+            sockets.extend(self.list(family, IPPROTO_TCP, open.clone()).await?);
+        }
+        let ends = sockets.iter().filter(|it| is_reachable(it));
+        let inbound = (ends.map(|it| &it.header.socket_id))
+            .filter(|it| it.source_port < FIRST_EPHEMERAL || listening.contains(&it.source_port));
+        Ok(inbound
+            .map(|it| it.destination_address.to_canonical())
+            .collect())
     }
 
     /// How many bytes that processes have written to closed TCP connections other hosts have not

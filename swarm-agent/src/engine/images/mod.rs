@@ -75,7 +75,8 @@ impl Images for LocalHost {
         let volumes = assigned.iter().flat_map(assignments::volumes);
         let used = volumes.filter(|it| it.volume.active_user().is_some());
         let standbys = used.filter_map(|it| it.volume.standby.as_ref());
-        standbys.flat_map(|it| it.images.clone()).collect()
+        let of_sleepers = assigned.iter().flat_map(swarm_agent_core::sleep::images);
+        (standbys.flat_map(|it| it.images.clone()).chain(of_sleepers)).collect()
     }
 
     fn pull_image(

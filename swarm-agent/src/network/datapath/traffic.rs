@@ -8,7 +8,7 @@ use std::{
 };
 
 use swarm_agent_core::{
-    datapath::{EdgeReader, EdgeReading, IdleEdges, LocalFacts},
+    datapath::{EdgeReader, EdgeReading, IdleEdges, LastUses, LocalFacts},
     findings::{DENIAL_WINDOW, denials},
 };
 use swarm_agent_datapath::{DataPath, DataPathError};
@@ -38,6 +38,7 @@ pub(super) struct Recorder {
 pub(crate) struct Traffic {
     history: Arc<Mutex<History>>,
     standing: Vec<(EdgeKey, VerdictPackets)>,
+    pub(crate) last_uses: LastUses,
 }
 
 impl Recorder {
@@ -59,6 +60,7 @@ impl Recorder {
         Ok(Traffic {
             history: Arc::clone(&self.history),
             standing: self.reader.standing_verdicts(),
+            last_uses: self.reader.last_uses().clone(),
         })
     }
 

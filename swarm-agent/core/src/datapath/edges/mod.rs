@@ -10,6 +10,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
 use swarm_abi::{
+    hdr::ipproto,
     maps::{
         EdgeCounts, EdgeDropKey, EdgeKey, EdgeQuota, EdgeQuotaKey, RULE_AUDITED, RULE_DENIED,
         VerdictKey, is_node_party,
@@ -18,13 +19,14 @@ use swarm_abi::{
 };
 use swarm_model::{
     assignments::Assignments,
-    id::NodeId,
+    id::{NodeId, ServiceId},
     matrix::{self, Added, Counts, DropPackets, VerdictPackets},
 };
 
 use self::directory::Directory;
 use super::{
     facts::LocalFacts,
+    party,
     policy::{End, Policies},
 };
 
@@ -62,6 +64,31 @@ pub fn edge_quotas(edges: &[EdgeKey]) -> BTreeMap<EdgeQuotaKey, EdgeQuota> {
     quotas
 }
 
+/// When each server has last had traffic of TCP or UDP from another party.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LastUses {
+    by_party: BTreeMap<u32, Duration>,
+    /// When the maps last had no room for an edge, which may have been any server's.
+    overflow: Option<Duration>,
+}
+
+impl LastUses {
+    /// That of a service, unless it is long ago.
+    pub fn of(&self, service: &ServiceId) -> Option<Duration> {
+        let own = self.by_party.get(&party::of_service(service));
+        own.copied().max(self.overflow)
+    }
+
+    fn note(&mut self, added: &BTreeMap<EdgeKey, Counts>, now: Duration) {
+        let used = added.iter().filter(|(key, counts)| {
+            [ipproto::TCP, ipproto::UDP].contains(&key.proto)
+                && key.source != key.destination
+                && counts.connections | counts.sent_bytes | counts.received_bytes != 0
+        });
+        (self.by_party).extend(used.map(|(key, _)| (key.destination, now)));
+    }
+}
+
 /// Follows the maps of one node.
 #[derive(Debug, Default)]
 pub struct EdgeReader {
@@ -69,6 +96,7 @@ pub struct EdgeReader {
     /// When the counts or the drops of each edge have changed last. Missing: before the start.
     changed: BTreeMap<EdgeKey, Duration>,
     directory: Directory,
+    uses: LastUses,
     pruned: Duration,
 }
 
@@ -100,6 +128,10 @@ impl EdgeReader {
     /// What was counted since the last reading.
     pub fn advance(&mut self, reading: EdgeReading, now: Duration) -> Added {
         let mut added = self.differences(&reading);
+        self.uses.note(&added, now);
+        if reading.overflow != self.last.overflow {
+            self.uses.overflow = Some(now);
+        }
         let new = (reading.edges.keys()).filter(|key| !self.last.edges.contains_key(key));
         (self.changed).extend(new.chain(added.keys()).map(|key| (*key, now)));
         let before = core::mem::replace(&mut self.last, reading);
@@ -117,6 +149,11 @@ impl EdgeReader {
         }
     }
 
+    /// The last use of each server, up to the last reading.
+    pub const fn last_uses(&self) -> &LastUses {
+        &self.uses
+    }
+
     /// The rules that have admitted connections at any time, and still exist.
     pub fn standing_verdicts(&self) -> Vec<(matrix::EdgeKey, VerdictPackets)> {
         let allowed = (self.last.verdicts.keys()).filter(|key| key.rule > RULE_AUDITED);
@@ -128,6 +165,8 @@ impl EdgeReader {
         if self.pruned + IDLE_TIMEOUT <= now {
             let parties = (self.last.edges.keys()).flat_map(|key| [key.source, key.destination]);
             self.directory.prune(facts, parties);
+            self.uses.by_party.retain(|_, at| *at >= self.pruned);
+            self.uses.overflow.take_if(|at| *at < self.pruned);
             self.pruned = now;
         }
         let is_idle = |key: &EdgeKey| self.changed_at(key) + IDLE_TIMEOUT <= now;

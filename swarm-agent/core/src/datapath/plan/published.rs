@@ -11,7 +11,7 @@ use swarm_abi::{
     allow_list::{AllowedKey, AllowedValue},
     maps::{
         DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE, INGRESS_VNI, InterfaceKey,
-        InterfaceValue, LOCAL_VNI, MASQUERADED, PublishedValue,
+        InterfaceValue, LOCAL_VNI, MASQUERADED, PublishedValue, WAKES,
     },
 };
 use swarm_model::{
@@ -101,11 +101,12 @@ impl Planner<'_, '_> {
         };
         let rules = Rules::read(labels).ok();
         let is_direct = rules.as_ref().is_some_and(|rules| rules.direct);
+        let wakes = service.holds_clients() && !is_former;
         let shared = PublishedValue {
             service: number,
             party: party::of_service(&service.id),
             backend_count: u32::from(!is_former),
-            flags: by_client(labels) | flag(is_direct, DSR),
+            flags: by_client(labels) | flag(is_direct, DSR) | flag(wakes, WAKES),
             policy: view
                 .policies
                 .number(Scope::Incoming(Some(&service.id), view.ingress)),

@@ -8,7 +8,7 @@ use alloc::{
 
 use swarm_abi::maps::{
     BackendNodeKey, BackendNodeValue, HAS_FALLBACK, NO_IPV6, PublishedKey, PublishedValue,
-    ServiceKey, ServiceValue, fallback_table,
+    ServiceKey, ServiceValue, WAKES, fallback_table,
 };
 use swarm_model::{
     assignments::{Assignments, EndpointInfo, Peer},
@@ -114,7 +114,8 @@ impl Frontends {
         for &(key, value) in &self.vips {
             let value = ServiceValue {
                 backend_count,
-                flags: value.flags | fallback,
+                // Tasks do not reach the VIP of a restricted port, so they wake nothing there.
+                flags: (value.flags | fallback) & !flag(self.is_restricted, WAKES),
                 ..value
             };
             draft.set(|maps| &mut maps.services, key, Some(value));

@@ -133,7 +133,13 @@ impl<'a> Policies<'a> {
             .networks
             .keys()
             .map(|id| Scope::Incoming(None, Some(id)));
-        of_tasks.chain(published).chain(of_containers)
+        // The client's node judges what would wake a service.
+        let sleeping = self.services.values().filter(|it| it.holds_clients());
+        let sleeping = sleeping.flat_map(|service| {
+            let networks = service.virtual_ips.iter().map(|it| Some(&it.network));
+            networks.map(|network| Scope::Incoming(Some(&service.id), network))
+        });
+        (of_tasks.chain(published).chain(of_containers)).chain(sleeping)
     }
 
     fn policy(&self, scope: Scope<'_>) -> Option<Policy> {

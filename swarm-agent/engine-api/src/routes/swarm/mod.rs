@@ -117,6 +117,7 @@ fn object_routes() -> Routes {
         .post(service::PREVIEW_PATH, Admin, Reads(Subject::Service), services::preview)
         .post(PLAN_PATH, Release, Discloses(Subject::Service), plan::plan)
         .post(rebalance::PATH, Admin, Changes(Subject::Service), services::rebalance)
+        .post(&swarm_api::swarm::sleep::wake_path("{id}"), Admin, Changes(Subject::Service), services::wake)
         .get("/services/{id}", SERVICE, Reads(Subject::Service), services::inspect)
         .delete("/services/{id}", Admin, Changes(Subject::Service), services::remove)
         .post("/services/{id}/update", Release, Changes(Subject::Service), services::update)

@@ -275,6 +275,13 @@ pub(crate) async fn check_update(
     ok(&ServiceUpdated { warnings })
 }
 
+pub(crate) async fn wake(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
+    manager(&api).await?;
+    let service = lookup::service(&api, &id).await?;
+    api.control.wake_service(&service.id).await?;
+    empty(StatusCode::NO_CONTENT)
+}
+
 pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     manager(&api).await?;
     let service = lookup::service(&api, &id).await?;

@@ -50,7 +50,14 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
             CallFailure::Error("no assignments".to_owned()),
         ),
         AgentRequest::Matrix(query) => (crate::matrix::reply(&query), CallFailure::Unsupported),
-        AgentRequest::Policy | AgentRequest::Volumes { .. } | AgentRequest::FindImage { .. } => {
+        AgentRequest::Policy => {
+            let row = swarm_model::agent_call::PolicyTraffic {
+                names: vec!["secret.example".to_owned()],
+                ..Default::default()
+            };
+            (vec![ReplyItem::Policy(row)], CallFailure::Unsupported)
+        }
+        AgentRequest::Volumes { .. } | AgentRequest::FindImage { .. } => {
             return Ok(Vec::new());
         }
         AgentRequest::Exec(_)

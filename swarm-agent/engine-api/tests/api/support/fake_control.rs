@@ -272,18 +272,7 @@ impl ControlPlane for FakeControl {
             job_status: spec.mode.is_job().then(JobStatus::default),
             spec,
             spec_version: 1,
-            previous_spec: None,
-            endpoint: None,
-            update_status: None,
-            pending_delete: false,
-            start_hold: None,
-            waiting_specs: Vec::new(),
-            author: String::new(),
-            has_untried_change: false,
-            slot_nodes: BTreeMap::new(),
-            rebalance: None,
-            cron: None,
-            decisions: Vec::new(),
+            ..Service::default()
         };
         service.endpoint = Some(State::endpoint(&service));
         let id = service.id.clone();
@@ -323,6 +312,11 @@ impl ControlPlane for FakeControl {
         service.endpoint = Some(State::endpoint(&service));
         state.services.insert(id.clone(), service);
         state.reconcile(id);
+        Ok(())
+    }
+
+    /// No service of the fake sleeps.
+    async fn wake_service(&self, _: &ServiceId) -> Result<()> {
         Ok(())
     }
 
