@@ -56,6 +56,10 @@ pub enum Sabotage {
     ReplacementHeld,
     /// The tasks of a node that becomes sick are stopped.
     SickNodeDrained,
+    /// An agent takes a service without traffic for idle, although a connection is open.
+    SocketsIgnored,
+    /// An agent does not pass on that a client waits for a sleeping service.
+    WakeLost,
     /// A task that is moved leaves the traffic before its successor runs.
     MoveStopsFirst,
     /// A move takes two tasks of its service at once.

@@ -11,6 +11,7 @@ mod sabotage;
 pub(crate) mod scheduling_requests;
 pub(crate) mod session;
 pub(crate) mod sickness;
+mod sleep;
 pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 pub(crate) mod transport;

@@ -12,7 +12,7 @@ use swarm_manager_core::{
 };
 use swarm_manager_replica::drive::{Event, Registration};
 use swarm_model::{
-    assignments::{Assignment, Assignments, Delta, Held, Resume},
+    assignments::{Activity, Assignment, Assignments, Delta, Held, Resume},
     backoff::Backoff,
     error::Reason,
     id::{NodeId, TaskId},
@@ -54,6 +54,7 @@ struct Report {
     has_heartbeat: bool,
     statuses: Vec<(TaskId, TaskStatus)>,
     volumes: Vec<VolumeReport>,
+    activities: Vec<Activity>,
     description: Option<Box<NodeDescription>>,
     programmed: Option<u64>,
 }
@@ -146,6 +147,11 @@ impl Process {
         for report in report.volumes {
             let (node, report) = (node.clone(), self.sabotaged(report));
             self.drive.send(Event::Volume { node, report }).await.ok()?;
+        }
+        if !report.activities.is_empty() {
+            let (node, reports) = (node.clone(), report.activities);
+            let event = Event::Activities { node, reports };
+            self.drive.send(event).await.ok()?;
         }
         if !report.statuses.is_empty() {
             let (node, reports) = (node.clone(), report.statuses);
@@ -414,11 +420,13 @@ async fn exchange(
     if has_heartbeat {
         heartbeats.sent = elapsed();
     }
+    let activities = lock(&this.worker).sleepers.take_reports(&cluster.env);
     let report = Report {
         has_heartbeat,
         statuses,
         description: new_description(this),
         volumes: lock(&this.worker).volumes.take_reports(),
+        activities,
         programmed,
     };
     let received = async {

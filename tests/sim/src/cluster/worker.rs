@@ -12,7 +12,7 @@ use swarm_model::{
 };
 
 use crate::{
-    cluster::{ingress::Ingress, sickness::Sickness, volumes::Volumes},
+    cluster::{ingress::Ingress, sickness::Sickness, sleep::Sleepers, volumes::Volumes},
     env::Env,
     invariants::promises::changes::MISSING,
 };
@@ -48,6 +48,7 @@ pub(crate) struct Worker {
     pub(crate) volumes: Volumes,
     pub(crate) ingress: Ingress,
     pub(crate) sickness: Sickness,
+    pub(crate) sleepers: Sleepers,
 }
 
 impl Worker {
@@ -60,6 +61,7 @@ impl Worker {
             volumes,
             ingress: Ingress::default(),
             sickness: Sickness::default(),
+            sleepers: Sleepers::default(),
         }
     }
 
@@ -70,6 +72,7 @@ impl Worker {
         self.volumes.connected();
         self.ingress.reported = None;
         self.sickness.reported = None;
+        self.sleepers.connected();
     }
 
     /// New assignments.
@@ -77,6 +80,7 @@ impl Worker {
         self.programmed = Some(delta.index);
         apply(&mut self.assignments, delta);
         self.volumes.follow(&self.assignments);
+        self.sleepers.follow(&self.assignments);
         self.ingress.has_session = true;
     }
 

@@ -52,6 +52,7 @@ pub(crate) fn check(
 
 fn check_service(store: &Store, service: &Service) -> Result<(), String> {
     let wanted = match service.spec.mode {
+        ServiceMode::Replicated { .. } if service.is_asleep() => 0,
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::Global => store.nodes().count() as u64,
         // The scenarios that make jobs check their runs.

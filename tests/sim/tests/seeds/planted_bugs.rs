@@ -156,3 +156,14 @@ fn a_sick_node_that_loses_its_serving_tasks_is_found() {
         "is stopped without a reason",
     );
 }
+
+#[test]
+fn a_sleep_that_ends_a_silent_connection_is_found() {
+    let message = "falls asleep with an open connection";
+    assert_found(Feature::Mixed, Sabotage::SocketsIgnored, 0, message);
+}
+
+#[test]
+fn a_connection_that_wakes_nothing_is_found() {
+    assert_found(Feature::Mixed, Sabotage::WakeLost, 0, "does not wake");
+}

@@ -97,6 +97,7 @@ fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change(
         "sick nodes with serving tasks",
         "starts repeated elsewhere",
         "tasks placed at a sick home",
+        "wakes under faults",
     ] {
         assert!(exercised.contains_key(case), "{case}: {exercised:?}");
     }

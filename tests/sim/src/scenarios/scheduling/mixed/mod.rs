@@ -6,6 +6,7 @@ mod commands;
 mod faults;
 mod ordinary;
 mod sick_hosts;
+mod sleeper;
 mod stack;
 
 use std::{
@@ -47,6 +48,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
         spawn(volumes::standby::run(Arc::clone(cluster), host.id));
     }
     stack::set_ingress_address(cluster).await?;
+    Box::pin(sleeper::deploy(cluster)).await?;
     Box::pin(stack::deploy(cluster)).await?;
     recovered(cluster).await?;
     if cluster.managers().len() == 1 {
@@ -59,6 +61,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
         start(sick_hosts::run(Arc::clone(cluster))),
     ];
     let operator = vec![start(commands::run(Arc::clone(cluster), ordinary.clone()))];
+    spawn(sleeper::run(Arc::clone(cluster)));
     let lasts = cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
     chaos::endure(cluster, lasts, faults, operator).await?;
     check_prunes(cluster)?;
@@ -72,6 +75,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     stack::repair(cluster).await?;
     ordinary::finish(ordinary).await?;
     recovered(cluster).await?;
+    sleeper::finish(cluster).await?;
     poll(cluster, "without faults", || check_holder(cluster)).await
 }
 
