@@ -31,8 +31,8 @@ use crate::{
         overlay, probes, programs,
     },
     services::{
-        backup, conntrack, convergence, dry_run, import, lost_host, no_loss, plan, secret_env,
-        update_gap, volume_move,
+        backup, conntrack, convergence, dry_run, import, lookup, lost_host, no_loss, plan,
+        secret_env, update_gap, volume_move, wake,
     },
 };
 
@@ -128,6 +128,10 @@ enum Name {
     DryRun,
     /// A task's start with a secret in a variable, beside one without
     SecretEnv,
+    /// A lookup under a rule by DNS name, beside one without
+    Lookup,
+    /// The first page of a sleeping server
+    Wake,
     /// A later off-site backup and a restore, beside restic alone
     Backup,
     /// One endpoint's change on an agent with 10,000 services, beside one with 10
@@ -224,6 +228,8 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         Name::UpdateGap => report("update-gap", &update_gap::measure(agent, manager, rounds)?),
         Name::Backup => report("backup", &backup::measure(agent, manager, rounds)?),
         Name::DryRun => report("dry-run", &dry_run::measure(agent, manager, rounds)?),
+        Name::Lookup => report("lookup", &lookup::measure(agent, manager, rounds)?),
+        Name::Wake => report("wake", &wake::measure(agent, manager, rounds)?),
         Name::SecretEnv => report("secret-env", &secret_env::measure(agent, manager, rounds)?),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
