@@ -93,7 +93,7 @@ fn receive_beside_a_file(mut stream: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// A task's DNS message, and the host's resolv.conf. A reply fits a datagram and belongs to the
+/// A task's DNS message, a name server's, and the host's resolv.conf. A reply fits a datagram and belongs to the
 /// query.
 pub fn dns(input: &[u8]) {
     let mut network = NetworkNames {
@@ -110,6 +110,10 @@ pub fn dns(input: &[u8]) {
         assert!(reply.len() <= 1232, "{} bytes", reply.len());
         assert_eq!(reply[..2], input[..2]);
         assert!(Message::from_vec(&reply).is_ok());
+    }
+    let asked = Message::from_vec(input).ok();
+    if let Some(query) = asked.as_ref().and_then(|it| it.queries.first()) {
+        assert!(dns::addresses(input, query.name()).len() <= input.len());
     }
     let written = ResolvConf::parse(&String::from_utf8_lossy(input)).to_string();
     assert_eq!(ResolvConf::parse(&written).to_string(), written);

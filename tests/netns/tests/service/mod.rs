@@ -13,6 +13,7 @@ pub(crate) mod rebalance;
 pub(crate) mod secret_drivers;
 pub(crate) mod secret_env;
 mod secrets;
+mod sleep;
 pub(crate) mod task_failures;
 pub(crate) mod udp_sessions;
 pub(crate) mod updates_and_jobs;

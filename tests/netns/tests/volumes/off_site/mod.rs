@@ -70,3 +70,25 @@ fn write_ballast(swarm: &Swarm, mebibytes: u64) {
     let mut file = fs::File::create(data_dir(swarm, 2).join("ballast")).unwrap();
     std::io::copy(&mut random, &mut file).unwrap();
 }
+
+#[test]
+fn a_sleeping_service_gets_its_standby_copies_and_backups_without_waking() {
+    let flags = "--label=swarm.sleep.after=10s --publish=8080:80 \
+        --label=swarm.volume.policy=keep --label=swarm.volume.standby=@yearly";
+    let (swarm, store) = backed_up(0, flags);
+    let replicas = "service ls --format={{.Replicas}}";
+    until_prints(swarm.manager(), replicas, "0/0 (asleep)");
+    let before = api::get(swarm.manager(), "/services/db").unwrap();
+    write_rows(&swarm, "2");
+    back_up(&swarm);
+    assert_eq!(stored_rows(&store, "latest"), "2");
+    swarm.run("volume sync data").unwrap();
+    until_status(swarm.manager(), "No problems");
+    let after = api::get(swarm.manager(), "/services/db").unwrap();
+    assert_eq!(after["SleepStatus"], before["SleepStatus"]);
+
+    swarm.run("node update --availability=drain host2").unwrap();
+    swarm.run("volume promote --force data").unwrap();
+    until_home(&swarm, "data", 1, "ready");
+    assert_eq!(swarm.run("service exec db cat /data/rows").unwrap(), "2");
+}

@@ -23,6 +23,7 @@ use crate::{
 
 const HOSTS: usize = 3;
 const PORT: u16 = 8080;
+const SLEEPER_PORT: u16 = 8081;
 const CONVERGE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Between two requests during the update.
 const REQUEST_PAUSE: Duration = Duration::from_millis(5);
@@ -41,6 +42,7 @@ pub(crate) fn run(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Resul
     serve(&lab)?;
     trace(&lab)?;
     update(&lab)?;
+    wake(&lab)?;
     move_address(&lab)?;
     act("Who talks to whom: the eBPF programs have counted these connections");
     typed(lab.host(1), "map")?;
@@ -159,6 +161,40 @@ fn update(lab: &Lab) -> anyhow::Result<()> {
         tasks.len()
     ));
     replies.into_iter().try_for_each(|reply| reply.map(drop))
+}
+
+fn wake(lab: &Lab) -> anyhow::Result<()> {
+    act("An idle service sleeps, and the next SYN wakes it");
+    let (manager, image) = (lab.host(1), lab.web_image());
+    let flags = format!("-p {SLEEPER_PORT}:80 --label swarm.sleep.after=10s");
+    typed(
+        manager,
+        &format!("service create -q --name wiki {flags} {image}"),
+    )?;
+    wait::until("the service to sleep", CONVERGE_TIMEOUT, || {
+        let replicas = manager.swarm(&["service", "ls", "--format={{.Replicas}}"])?;
+        let tasks = manager.swarm(&["service", "ps", "--format={{.CurrentState}}", "wiki"])?;
+        ensure!(
+            replicas.contains("asleep") && !tasks.contains("Running"),
+            "{tasks}"
+        );
+        Ok(())
+    })?;
+    typed(
+        manager,
+        r"service ls --format 'table {{.Name}}\t{{.Replicas}}'",
+    )?;
+    let curl = format!(
+        r"curl -sSm 30 -w 'after %{{time_total}} s\n' http://{}:{SLEEPER_PORT}/",
+        manager.ip()
+    );
+    show(
+        "client",
+        &curl,
+        lab.client().command("sh").env("no_proxy", "*"),
+    )?;
+    typed(manager, "service ps wiki >/dev/null")?;
+    typed(manager, "service rm wiki")
 }
 
 fn move_address(lab: &Lab) -> anyhow::Result<()> {
