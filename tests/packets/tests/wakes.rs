@@ -122,11 +122,15 @@ fn first_packets_are_dropped_and_reported_once_a_second() {
 fn a_syn_from_a_port_that_was_used_before_reaches_no_task_that_stops() {
     for sport in 40_000..40_008 {
         for (from, packet) in ways(|port| Body::Tcp(sport, port, SYN)) {
+            let packet = Ip {
+                payload: 0,
+                ..packet
+            };
             let mut cluster = awake(&Policies::default());
             assert_ne!(cluster.send(from, &packet.bytes()), Fate::Dropped);
             cluster.set_time_ns(16_000_000_000);
             close(&mut cluster, &Policies::default(), 0);
-            cluster.send(from, &packet.bytes());
+            assert_eq!(cluster.send(from, &packet.bytes()), Fate::Dropped);
             assert_eq!(wakes(&mut cluster).len(), 1, "{packet:?}");
         }
     }

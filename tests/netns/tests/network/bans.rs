@@ -53,7 +53,7 @@ fn start_standalone(lab: &Lab, number: usize) {
 }
 
 /// Waits until the client cannot connect to a host, which counts its packets as banned.
-fn until_banned(lab: &Lab, number: usize, address: impl Into<IpAddr>, port: u16) {
+pub(crate) fn until_banned(lab: &Lab, number: usize, address: impl Into<IpAddr>, port: u16) {
     let server = SocketAddr::new(address.into(), port);
     let count = || {
         let counters = lab.host(number).datapath(&["counters"])?;

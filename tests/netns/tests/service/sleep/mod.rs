@@ -13,6 +13,8 @@ use anyhow::{Result, ensure};
 use swarm_testkit::{netns::Netns, wait, walkthrough};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, api};
 
+use crate::network::bans::until_banned;
+
 const SLEEPS: &str = "--label=swarm.sleep.after=10s";
 /// Longer than a wake may take.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -214,20 +216,10 @@ fn forbidden_clients_wake_nothing_and_many_allowed_ones_wake_once() -> Result<()
         flood(&stranger.netns(), mesh(&swarm, host, port), 100)?;
     }
     swarm.run(&format!("ban add {own}"))?;
-    wait::until("the ban", CONVERGE_TIMEOUT, || {
-        ensure!(
-            swarm
-                .manager()
-                .datapath(&["maps"])?
-                .contains(&own.to_string())
-        );
-        Ok(())
-    })?;
+    until_banned(&swarm.lab, 1, swarm.manager().ip(), 8099);
     flood(&client, mesh(&swarm, 1, 8083), 10_000)?;
     swarm.run(&format!("ban rm {own}"))?;
-    // Its signal passes the same nodes after all others.
-    until_asleep(&swarm, "clock")?;
-    get(connect(&client, mesh(&swarm, 1, 8099))?, "", "/")?;
+    // The clock's signal passes the same node after all others.
     pass_idle_period(&swarm)?;
     for (name, ..) in services {
         assert_eq!(state(&swarm, name)?, "asleep", "{name}");

@@ -87,8 +87,7 @@ fn a_sleeping_service_gets_its_standby_copies_and_backups_without_waking() {
     let after = api::get(swarm.manager(), "/services/db").unwrap();
     assert_eq!(after["SleepStatus"], before["SleepStatus"]);
 
-    swarm.run("node update --availability=drain host2").unwrap();
-    swarm.run("volume promote --force data").unwrap();
+    swarm.run("volume adopt --force data host1").unwrap();
     until_home(&swarm, "data", 1, "ready");
     assert_eq!(swarm.run("service exec db cat /data/rows").unwrap(), "2");
 }
