@@ -24,7 +24,8 @@ pub(super) fn is_due(cx: &Context, flags: u32, backend_count: u32) -> bool {
 #[global(wake_by_vip)]
 pub(super) fn by_vip(cx: &Context, client: &InterfaceValue, service: &ServiceValue) -> Outcome {
     policy::check_waking(cx, service.policy, cx.peer, cx.tuple.dport_be)?;
-    signal(cx, service.party, client.party)
+    signal(cx, service.party, client.party);
+    Ok(Verdict::Wake)
 }
 
 /// A packet from the outside to a published port, which has passed the bans and the allow list.
@@ -32,7 +33,8 @@ pub(super) fn by_vip(cx: &Context, client: &InterfaceValue, service: &ServiceVal
 pub(super) fn by_mesh(cx: &Context, port: &PublishedValue) -> Outcome {
     let peer = policy::client_peer(cx, false);
     policy::check_waking(cx, port.policy, peer, port.target_port_be)?;
-    signal(cx, port.party, PARTY_OUTSIDE)
+    signal(cx, port.party, PARTY_OUTSIDE);
+    Ok(Verdict::Wake)
 }
 
 /// A packet of a task or a process to a published port of its own node, which has passed the
@@ -47,11 +49,12 @@ pub(super) fn by_own_node(cx: &Context, client: &InterfaceValue) -> Option<Outco
     if !policy::is_allowed_from_own_node(cx, port, &tuple.dst) {
         return Some(Err(DropReason::NotAllowed));
     }
-    Some(signal(cx, port.party, client.party))
+    signal(cx, port.party, client.party);
+    Some(Ok(Verdict::Wake))
 }
 
 #[global(signal_wake)]
-fn signal(cx: &Context, service: u32, client: u32) -> Outcome {
+fn signal(cx: &Context, service: u32, client: u32) {
     if rate_limit::admits_wake(cx, service)
         && let Some(mut slot) = WAKE_RING.reserve(0)
     {
@@ -61,5 +64,4 @@ fn signal(cx: &Context, service: u32, client: u32) -> Outcome {
         scratch::copy(&mut record.addr, &cx.tuple.src);
         slot.submit(0);
     }
-    Ok(Verdict::Wake)
 }

@@ -1,4 +1,5 @@
 //! Egress rules by DNS name: what a grant admits, and which packets pay for its lookup.
+#![cfg(test)]
 
 use swarm_abi::Addr;
 use swarm_abi::maps::{

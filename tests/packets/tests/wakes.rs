@@ -1,4 +1,5 @@
 //! Services that sleep: which packets wake them, and that those of others cost nothing more.
+#![cfg(test)]
 
 use swarm_abi::Addr;
 use swarm_abi::maps::{

@@ -165,6 +165,7 @@ fn vips(
             continue;
         };
         let policy = (view.policies).number(Scope::Incoming(Some(&service.id), Some(&vip.network)));
+        let policy = flag(service.holds_clients(), policy);
         let ipv6 = network.ipv6_of(vip.address).map(Addr::from);
         for addr in ipv6.into_iter().chain([vip.address.into()]) {
             let key = ServiceKey {
@@ -177,7 +178,7 @@ fn vips(
                 backend_count: 0,
                 flags,
                 party,
-                policy: if service.holds_clients() { policy } else { 0 },
+                policy,
             });
         }
     }

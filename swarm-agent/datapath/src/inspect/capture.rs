@@ -7,9 +7,10 @@ use std::path::Path;
 use aya::maps::{HashMap, Map, MapData};
 use swarm_abi::maps::{CaptureKey, CaptureValue, Frame, Traced, names};
 
-use super::trace::{Watch, current, report, split};
+use super::trace::{Watch, current, report};
 use crate::error::{DataPathError, failed};
 use crate::maps::kernel::KernelMaps;
+use crate::maps::ring::split;
 
 /// The content of the map `captured`.
 pub type Entries = BTreeMap<CaptureKey, CaptureValue>;

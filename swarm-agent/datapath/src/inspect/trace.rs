@@ -5,13 +5,13 @@ use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
-use aya::Pod;
 use aya::maps::{Array, Map, MapData, RingBuf};
 use swarm_abi::maps::{Step, Traced, names};
 
 use crate::bpf::bpffs;
 use crate::error::{DataPathError, StoreError, failed};
 use crate::maps::kernel::KernelMaps;
+use crate::maps::ring::split;
 
 /// A trace of the programs of this host, which runs until it is dropped. Its file descriptor is
 /// readable when there is something new.
@@ -87,17 +87,6 @@ impl Iterator for Watch {
     fn next(&mut self) -> Option<Step> {
         split(&self.records.next()?).map(|(step, _)| step)
     }
-}
-
-/// The struct with which a record begins, and the bytes after it.
-#[expect(
-    unsafe_code,
-    reason = "aya gives the records of a ring buffer as bytes"
-)]
-pub(crate) fn split<T: Pod>(record: &[u8]) -> Option<(T, &[u8])> {
-    let (head, rest) = record.split_at_checked(size_of::<T>())?;
-    // SAFETY: `head` is as long as a `T`, which is plain data and may be read from any address.
-    Some((unsafe { head.as_ptr().cast::<T>().read_unaligned() }, rest))
 }
 
 impl AsFd for Watch {

@@ -9,7 +9,6 @@ use aya::Pod;
 use aya::maps::{MapData, RingBuf};
 
 use crate::error::{StoreError, failed};
-use crate::inspect::trace::split;
 use crate::maps::kernel::KernelMaps;
 
 /// The records of a ring buffer. The file descriptor is readable when there are new ones.
@@ -41,4 +40,15 @@ impl<T> fmt::Debug for Ring<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ring").finish_non_exhaustive()
     }
+}
+
+/// The struct with which a record begins, and the bytes after it.
+#[expect(
+    unsafe_code,
+    reason = "aya gives the records of a ring buffer as bytes"
+)]
+pub(crate) fn split<T: Pod>(record: &[u8]) -> Option<(T, &[u8])> {
+    let (head, rest) = record.split_at_checked(size_of::<T>())?;
+    // SAFETY: `head` is as long as a `T`, which is plain data and may be read from any address.
+    Some((unsafe { head.as_ptr().cast::<T>().read_unaligned() }, rest))
 }

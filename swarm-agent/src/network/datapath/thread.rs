@@ -160,7 +160,7 @@ impl Plane {
         self.domains.close();
         self.datapath
             .destroy()
-            .and(followed.map_err(Into::into))
+            .and_then(|()| Ok(followed?))
             .map_err(|error| kernel(&error))
     }
 

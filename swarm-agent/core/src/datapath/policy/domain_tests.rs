@@ -199,7 +199,7 @@ fn a_refused_name_is_a_denial_until_it_is_old_or_allowed() {
     assert_eq!((rows.len(), rows[63].packets), (64, 100));
     let denied = |rules: &DomainRules| {
         let all = refused.denials(rules, at(99)).into_iter();
-        Vec::from_iter(all.map(|it| it.dns_name))
+        all.map(|it| it.dns_name).collect::<Vec<_>>()
     };
     assert_eq!(denied(&rules), ["99.test", "b.test"]);
     assert_eq!(denied(&enforced("b.test")), ["99.test"]);

@@ -248,7 +248,7 @@ fn an_older_node_wakes_a_service_and_keeps_others_from_getting_the_label() {
     let (mut cluster, web) = asleep(|_| {});
     let level = FeatureLevel(SLEEP.0 - 1);
     cluster.edit_node("n2", |it| {
-        it.description.as_mut().unwrap().feature_level = level
+        it.description.as_mut().unwrap().feature_level = level;
     });
     assert_eq!(after(&mut cluster, &web, 60), (Awake, 2));
     set_replicas(&mut cluster, &web, 3);

@@ -160,12 +160,14 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 pub(super) async fn finish(cluster: &Cluster) -> Result<(), String> {
     let is_closed = || phase(cluster).is_some_and(SleepPhase::is_closed);
     poll(cluster, NAME, || {
-        is_closed().then_some(()).ok_or("it stays awake".into())
+        is_closed()
+            .then_some(())
+            .ok_or_else(|| "it stays awake".into())
     })
     .await?;
     sleep(cluster.env.millis(0, 1500)).await;
     let connection = connect(cluster).await;
-    let (task, node) = connection.ok_or(format!("a connection does not wake {NAME}"))?;
+    let (task, node) = connection.ok_or_else(|| format!("a connection does not wake {NAME}"))?;
     if cluster.env.chance(300) {
         stay_silent(cluster, task, node).await?;
     }
