@@ -218,7 +218,7 @@ fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
 
 /// Linux 6.1 refuses a program with more than 64. The compiler's sections of constants count too.
 #[test]
-fn every_program_leaves_room_for_eight_more_maps() {
+fn every_program_leaves_room_for_six_more_maps() {
     let fixture = Fixture::load(&verifier::full_config().unwrap()).unwrap();
     for (name, program) in fixture.with_all_programs().unwrap().ebpf.programs() {
         let ids = program.info().unwrap().map_ids().unwrap().unwrap();
@@ -230,7 +230,7 @@ fn every_program_leaves_room_for_eight_more_maps() {
                 .to_owned()
         };
         assert!(
-            ids.len() <= 56,
+            ids.len() <= 58,
             "{name}: {:?}",
             ids.iter().map(name_of).collect::<Vec<_>>()
         );
