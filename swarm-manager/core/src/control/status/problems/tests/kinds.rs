@@ -388,6 +388,12 @@ const OF_NODES: &[Row] = &[
 const OF_SERVICES: &[Row] = &[
     (MissingReplicas, "web: 0 of 1 replicas run: task: non-zero exit (3)",
         |it| it.tasks = vec![task(1, 2, TaskState::Failed, EXIT)], |it| it.tasks.push(started(3))),
+    (ProblemKind::WakeFailed, "web: it does not wake: task: non-zero exit (3)",
+        |it| {
+            it.tasks = vec![task(1, 2, TaskState::Failed, EXIT)];
+            it.web.sleep.get_or_insert_default().phase = swarm_model::types::SleepPhase::Failed;
+        },
+        |it| it.web.sleep.get_or_insert_default().phase = swarm_model::types::SleepPhase::Asleep),
     (CrashLoop, "web.1 has ended 3 times in a row",
         |it| { it.replace(EXIT, false); it.tasks[0].early_ends = 3 },
         |it| it.tasks[0].started = started(3).started),
