@@ -6,7 +6,7 @@ use core::time::Duration;
 use swarm_go::value::{boolean, given};
 
 use super::node_wait;
-use crate::types::{EndpointMode, Labels, MountKind, PublishMode, ServiceSpec};
+use crate::types::{EndpointMode, Labels, Mount, MountKind, PublishMode, ServiceSpec};
 
 /// The prefix of the label.
 pub const PREFIX: &str = "swarm.sleep.";
@@ -14,6 +14,8 @@ pub const PREFIX: &str = "swarm.sleep.";
 pub const AFTER: &str = "swarm.sleep.after";
 /// The shortest idle time. Nodes report at most once a second.
 const SHORTEST: Duration = Duration::from_secs(10);
+/// An interval of health checks with which a wake outlasts the patience of many clients.
+const SLOW_CHECK: Duration = Duration::from_secs(15);
 
 /// The idle time after which a service sleeps; `None` if it never does.
 pub fn after(labels: &Labels) -> Result<Option<Duration>, String> {
@@ -38,10 +40,12 @@ pub fn refusal(reason: &str) -> String {
     format!("label {AFTER}: this service cannot sleep, because {reason}")
 }
 
-/// Refuses the label on a service that no connection could wake.
+/// Refuses the label on a service that no connection could wake, or that would lose data.
 pub fn check(spec: &ServiceSpec) -> Result<(), String> {
     let endpoint = spec.endpoint.clone().unwrap_or_default();
     let publishes = |mode| endpoint.ports.iter().any(|it| it.publish_mode == mode);
+    let is_anonymous =
+        |it: &Mount| matches!(&it.kind, MountKind::Volume(it) if it.source.is_empty());
     let reason = if !is_set(&spec.annotations.labels) {
         return Ok(());
     } else if spec.mode.is_job() {
@@ -56,13 +60,15 @@ pub fn check(spec: &ServiceSpec) -> Result<(), String> {
         "its network is host, bridge or none, where it has no virtual IP"
     } else if spec.task.networks.is_empty() && !publishes(PublishMode::Ingress) {
         "it has no virtual IP: it needs a network or a published port"
+    } else if spec.task.container.mounts.iter().any(is_anonymous) {
+        "it has a volume without a name, which would be empty after every sleep"
     } else {
         return Ok(());
     };
     Err(refusal(reason))
 }
 
-/// The warnings about settings that keep a service from waking or sleeping, or lose its data.
+/// The warnings about settings that keep a service from waking or sleeping.
 pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
     let labels = &spec.annotations.labels;
     if !is_set(labels) {
@@ -82,13 +88,10 @@ pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
     if is_routed && traefik.iter().any(|it| it.0.contains(".healthcheck.")) {
         found.push("Traefik's health checks are traffic, and keep this service awake".into());
     }
-    for mount in &spec.task.container.mounts {
-        if matches!(&mount.kind, MountKind::Volume(it) if it.source.is_empty()) {
-            found.push(format!(
-                "the volume at {} has no name, so it is empty after every sleep",
-                mount.target
-            ));
-        }
+    let check = spec.task.container.healthcheck.as_ref();
+    let plan = crate::health_check::HealthPlan::of(check, None, &[]);
+    if plan.is_some_and(|it| it.start_period.is_zero() && it.interval >= SLOW_CHECK) {
+        found.push("every wake waits a whole interval for the first health check: add --health-start-period and --health-start-interval".into());
     }
     found
 }
@@ -99,8 +102,7 @@ mod tests {
 
     use super::*;
     use crate::types::{
-        EndpointSpec, Mount, NetworkAttachmentConfig, NodeNetwork, PortConfig, ServiceMode,
-        VolumeMount,
+        EndpointSpec, NetworkAttachmentConfig, NodeNetwork, PortConfig, ServiceMode, VolumeMount,
     };
 
     fn sleeper(labels: &[(&str, &str)]) -> ServiceSpec {
@@ -142,7 +144,14 @@ mod tests {
                 ..EndpointSpec::default()
             });
         };
-        let rows: [(Change, &str); 8] = [
+        let anonymous: Change = |it| {
+            it.task.container.mounts = vec![Mount {
+                kind: MountKind::Volume(VolumeMount::default()),
+                ..Mount::default()
+            }];
+        };
+        let rows: [(Change, &str); 9] = [
+            (anonymous, "a volume without a name"),
             (|_| {}, ""),
             (|it| publish(it, PublishMode::Ingress), ""),
             (|it| it.mode = ServiceMode::GlobalJob, "a job"),
@@ -181,13 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn an_anonymous_volume_gets_a_warning() {
+    fn a_slow_first_health_check_gets_a_warning() {
         let mut spec = sleeper(&[]);
-        spec.task.container.mounts = vec![Mount {
-            target: "/data".into(),
-            read_only: false,
-            kind: MountKind::Volume(VolumeMount::default()),
-        }];
-        assert!(warnings(&spec).concat().contains("/data has no name"));
+        let check = spec.task.container.healthcheck.get_or_insert_default();
+        check.test = vec!["CMD".into(), "true".into()];
+        assert!(warnings(&spec).concat().contains("--health-start-period"));
+        let check = spec.task.container.healthcheck.get_or_insert_default();
+        check.start_period = Duration::from_mins(1);
+        assert_eq!(warnings(&spec), [""; 0]);
     }
 }

@@ -11,6 +11,7 @@ use swarm_model::{
     limits::sanitize,
     store::Draft,
     types::{NodeState, Service, SleepPhase, SleepStatus, Task, TaskState, WAKE_TIMEOUT},
+    volumes::image_volume,
 };
 
 use crate::orchestrator::{barrier::senders, is_updating, update::is_paused};
@@ -19,8 +20,13 @@ use crate::orchestrator::{barrier::senders, is_updating, update::is_paused};
 const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// After so many intervals, a node's report is missing.
 const MISSED_REPORTS: u32 = 3;
-/// Docker's client watches new tasks for the update's monitor time, and polls.
-const CLIENT_DELAY: Duration = Duration::from_secs(5);
+/// What Docker's client needs for each service besides its monitor time, and once for all.
+const CLIENT_POLL: Duration = Duration::from_secs(1);
+const CLIENT_DELAY: Duration = Duration::from_secs(4);
+/// How long the rollouts of a stack's other services count as part of a service's deployment.
+const LONGEST_DEPLOYMENT: Duration = Duration::from_hours(1);
+/// The time for a task's start to reach the nodes, and for a first request.
+const FIRST_REQUEST: Duration = Duration::from_secs(5);
 /// The longest name of a client, in bytes.
 const CLIENT_BYTES: usize = 100;
 
@@ -32,14 +38,60 @@ pub(super) enum Verdict {
     Enter(SleepPhase),
 }
 
+/// The time in which the client of an update may watch the tasks. Docker's would wait for ever for
+/// those of a sleeping service. It watches the services of a stack one after the other.
+#[derive(Debug)]
+struct Deployment {
+    spec_version: u64,
+    began: Duration,
+    /// When a service of the stack was last seen in a rollout. `None` once the time is over.
+    rolled_at: Option<Duration>,
+}
+
+impl Deployment {
+    fn is_over(&mut self, draft: &Draft<'_>, service: &Service, uptime: Duration) -> bool {
+        let Some(rolled_at) = &mut self.rolled_at else {
+            return true;
+        };
+        let (stack, mut watching) = (service.spec.annotations.stack(), CLIENT_DELAY);
+        let is_member = |it: &&Service| {
+            it.id == service.id || (!stack.is_empty() && it.spec.annotations.stack() == stack)
+        };
+        for member in draft.base().services().filter(is_member) {
+            let monitor = member.spec.update.clone().unwrap_or_default().monitor;
+            watching = watching.saturating_add(monitor.saturating_add(CLIENT_POLL));
+            if uptime < self.began.saturating_add(LONGEST_DEPLOYMENT) && rolls_out(draft, member) {
+                *rolled_at = uptime;
+            }
+        }
+        (self
+            .rolled_at
+            .take_if(|at| uptime >= at.saturating_add(watching)))
+        .is_some()
+    }
+}
+
+/// Whether a service is on its way to run. One whose tasks fail or find no node is not.
+fn rolls_out(draft: &Draft<'_>, service: &Service) -> bool {
+    let is_on_its_way = |it: &Task| {
+        it.is_wanted()
+            && it.early_ends == 0
+            && (TaskState::Assigned..it.desired_state).contains(&it.status.state)
+    };
+    is_updating(service)
+        || service.start_hold.is_some()
+        || (service.cron.is_none() && draft.tasks_of_service(&service.id).any(is_on_its_way))
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     /// When the service was last in use, or not settled.
     active_at: Duration,
     /// The serial of the phase, and when the leader first saw it.
     phase: Option<(u64, Duration)>,
-    /// The version of the specification, and when all its tasks first ran.
-    deployed: Option<(u64, Duration)>,
+    deployment: Option<Deployment>,
+    /// Until when the client of the last wake may wait for its next retransmission.
+    client_returns: Duration,
     was_settled: bool,
     /// Whether a node has reported use since the service was closed.
     is_disturbed: bool,
@@ -122,6 +174,9 @@ impl Watch {
             SleepPhase::Waking | SleepPhase::Failed
                 if (draft.tasks_of_service(&service.id)).any(|it| serves(draft, it)) =>
             {
+                // TCP doubles its timeout, so a client may pause for as long as it has waited.
+                let pause = uptime.saturating_sub(began).min(WAKE_TIMEOUT);
+                self.client_returns = uptime.saturating_add(pause + FIRST_REQUEST);
                 Verdict::Enter(SleepPhase::Awake)
             }
             SleepPhase::Waking => match began.saturating_add(WAKE_TIMEOUT) {
@@ -139,16 +194,21 @@ impl Watch {
         status: &SleepStatus,
         uptime: Duration,
     ) -> Verdict {
-        let version = service.spec_version;
-        self.deployed.take_if(|it| it.0 != version);
-        let deployed = self.deployed.get_or_insert((version, uptime)).1;
-        let monitor = service.spec.update.clone().unwrap_or_default().monitor;
-        let due = (self.active_at.saturating_add(status.after))
-            .max(deployed.saturating_add(monitor.saturating_add(CLIENT_DELAY)));
+        let (spec_version, interval) = (service.spec_version, status.report_interval());
+        self.deployment
+            .take_if(|it| it.spec_version != spec_version);
+        let deployment = self.deployment.get_or_insert(Deployment {
+            spec_version,
+            began: uptime,
+            rolled_at: Some(uptime),
+        });
+        if !deployment.is_over(draft, service, uptime) {
+            return Verdict::Stay(Some(uptime.saturating_add(interval)));
+        }
+        let due = (self.active_at.saturating_add(status.after)).max(self.client_returns);
         if uptime < due {
             return Verdict::Stay(Some(due));
         }
-        let interval = status.report_interval();
         let oldest = uptime.saturating_sub(interval * MISSED_REPORTS);
         self.heard.retain(|_, it| it.1 >= oldest);
         if self.all_report(draft, service, |it| it.0 == status.serial) {
@@ -178,10 +238,13 @@ fn serves(draft: &Draft<'_>, task: &Task) -> bool {
         && (draft.node(&task.node)).is_some_and(|it| it.status.state != NodeState::Down)
 }
 
-/// Whether all replicas run, and no rollout is unfinished. Sleep would hide a fault.
+/// Whether all replicas run, and no rollout is unfinished: sleep would hide a fault. The data in a
+/// `VOLUME` of the image would be lost, so a task with one never counts.
 fn is_settled(draft: &Draft<'_>, service: &Service) -> bool {
     let mut wanted = (draft.tasks_of_service(&service.id)).filter(|it| it.is_wanted());
-    let serving = wanted.try_fold(0, |count, it| serves(draft, it).then_some(count + 1));
+    let serving = wanted.try_fold(0, |count, it| {
+        (serves(draft, it) && image_volume(it).is_none()).then_some(count + 1)
+    });
     serving.is_some()
         && serving == service.spec.mode.concurrent_tasks()
         && service.start_hold.is_none()

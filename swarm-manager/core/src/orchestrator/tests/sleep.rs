@@ -218,6 +218,49 @@ fn the_client_of_an_update_can_watch_its_tasks_for_the_whole_monitor() {
 }
 
 #[test]
+fn a_service_stays_awake_while_dockers_client_watches_the_others_of_its_stack() {
+    let in_stack = |spec: &mut ServiceSpec| {
+        let labels = &mut spec.annotations.labels;
+        labels.insert("com.docker.stack.namespace".into(), "shop".into());
+    };
+    let (mut cluster, web) = with(in_stack);
+    cluster.conduct = |task, _| task.desired_state.min(TaskState::Preparing);
+    for name in ["a", "b", "c", "d"] {
+        let mut spec = service_spec(name, 1);
+        in_stack(&mut spec);
+        cluster.create(spec).unwrap();
+    }
+    assert_eq!(after(&mut cluster, &web, 100), (Awake, 2));
+    cluster.conduct = crate::testing::healthy;
+    assert_eq!(after(&mut cluster, &web, 30), (Awake, 2));
+    assert_eq!(after(&mut cluster, &web, 8), (Asleep, 0));
+}
+
+#[test]
+fn a_slow_starter_waits_for_the_next_retransmission_of_its_client() {
+    let (mut cluster, web) = asleep(|_| {});
+    cluster.conduct = |task, _| task.desired_state.min(TaskState::Starting);
+    connect(&mut cluster);
+    assert_eq!(after(&mut cluster, &web, 36), (Waking, 0));
+    cluster.conduct = crate::testing::healthy;
+    assert_eq!(after(&mut cluster, &web, 38), (Awake, 2));
+    assert_eq!(after(&mut cluster, &web, 6), (Asleep, 0));
+}
+
+#[test]
+fn a_volume_of_the_image_keeps_a_service_awake_and_is_named() {
+    let (mut cluster, web) = with(|_| {});
+    let mut task = cluster.running(&web)[0].clone();
+    let container = task.status.container.get_or_insert_default();
+    (container.image_volume, container.image_volume_path) = (true, "/data".into());
+    let report = crate::leader::Report::Tasks([(task.id, task.status)].into());
+    cluster.send_report(&task.node, &report);
+    assert_eq!(after(&mut cluster, &web, 100), (Awake, 2));
+    let named = "ignored-label: the image's VOLUME /data would be empty";
+    assert!(problems(&cluster).concat().starts_with(named));
+}
+
+#[test]
 fn without_replicas_a_service_stays_off_and_without_the_label_it_stays_on() {
     let (mut cluster, web) = asleep(|_| {});
     set_replicas(&mut cluster, &web, 0);

@@ -70,6 +70,7 @@ pub(super) fn problems(
         review.paused_update(),
         review.retired_version(),
         review.ignored_label(),
+        review.sleepless(),
         review.of_running(ProblemKind::Ejected, "without new connections", |it| {
             ejections.of(it)
         }),
@@ -434,6 +435,19 @@ impl Review<'_> {
                 ProblemKind::IgnoredLabel,
                 "a label is misspelt or misplaced",
             )
+        })
+    }
+
+    fn sleepless(&self) -> Option<Problem> {
+        self.service.sleep.as_ref()?;
+        let mut running = self.slots.iter().flatten().filter(|it| self.runs(it));
+        let volume = running.find_map(|it| swarm_model::volumes::image_volume(it))?;
+        let problem = self.problem(ProblemKind::IgnoredLabel, "it does not sleep");
+        Some(Problem {
+            cause: format!(
+                "{volume} would be empty after a sleep: mount a named volume or a tmpfs there"
+            ),
+            ..problem.because("a VOLUME of its image would be empty after a sleep")
         })
     }
 
