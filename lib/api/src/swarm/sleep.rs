@@ -18,6 +18,6 @@ pub struct SleepStatus {
     pub since: String,
     /// When it was last woken.
     pub woken_at: Option<String>,
-    /// Who has last woken it.
+    /// Who has last woken the service.
     pub woken_by: String,
 }

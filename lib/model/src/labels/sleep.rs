@@ -14,7 +14,7 @@ pub const PREFIX: &str = "swarm.sleep.";
 pub const AFTER: &str = "swarm.sleep.after";
 /// The shortest idle time. Nodes report at most once a second.
 const SHORTEST: Duration = Duration::from_secs(10);
-/// An interval of health checks with which a wake outlasts the patience of many clients.
+/// An interval of health checks with which a wake outlasts the timeout of many clients.
 const SLOW_CHECK: Duration = Duration::from_secs(15);
 
 /// The idle time after which a service sleeps; `None` if it never does.

@@ -19,10 +19,10 @@ pub const WAKE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Where a service with [`crate::labels::sleep::AFTER`] stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SleepPhase {
-    /// It runs like any other service.
+    /// The service runs like any other.
     #[default]
     Awake,
-    /// It seems idle. Nodes stop sending it new connections.
+    /// The service seems idle. Nodes stop sending it new connections.
     Draining,
     /// No node sends it new connections. They look for open ones once more.
     Checking,
@@ -60,7 +60,7 @@ pub struct SleepStatus {
     pub since: Timestamp,
     /// When it was last woken. Earlier tasks do not count for the restart policy.
     pub woken_at: Option<Timestamp>,
-    /// Who has last woken it: a service, a client's address, or a request.
+    /// Who has last woken the service: a service, a client's address, or a request.
     pub woken_by: String,
 }
 

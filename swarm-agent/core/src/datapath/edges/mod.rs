@@ -73,7 +73,7 @@ pub struct LastUses {
 }
 
 impl LastUses {
-    /// That of a service, unless it is long ago.
+    /// The last use of a service, unless it is long ago.
     pub fn of(&self, service: &ServiceId) -> Option<Duration> {
         let own = self.by_party.get(&party::of_service(service));
         own.copied().max(self.overflow)

@@ -17,7 +17,7 @@ use crate::network::bans::until_banned;
 
 const SLEEPS: &str = "--label=swarm.sleep.after=10s";
 /// Longer than a wake may take.
-const PATIENCE: Duration = Duration::from_secs(90);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(90);
 
 fn state(swarm: &Swarm, service: &str) -> Result<String> {
     let service = api::get(swarm.manager(), &format!("/services/{service}"))?;
@@ -50,12 +50,12 @@ fn woken_by(swarm: &Swarm, service: &str) -> Result<String> {
 }
 
 fn connect(from: &Netns, to: SocketAddr) -> Result<TcpStream> {
-    from.run(|| Ok(TcpStream::connect_timeout(&to, PATIENCE)?))
+    from.run(|| Ok(TcpStream::connect_timeout(&to, CLIENT_TIMEOUT)?))
 }
 
 /// The body of a response of 200. The request is not repeated.
 fn get(mut stream: TcpStream, host: &str, path: &str) -> Result<String> {
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(CLIENT_TIMEOUT))?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
@@ -192,7 +192,7 @@ fn flood(from: &Netns, to: SocketAddr, count: u32) -> Result<()> {
 fn forbidden_clients_wake_nothing_and_many_allowed_ones_wake_once() -> Result<()> {
     let swarm = with_clock(2)?;
     let (client, own) = (swarm.lab.client(), swarm.lab.client_ip());
-    let stranger = swarm.start("stranger", 1, "--network=app")?;
+    let outsider = swarm.start("outsider", 1, "--network=app")?;
     let friend = swarm.start("friend", 1, "--network=app")?;
     let services = [
         ("private", 8081, "--label=swarm.policy.allow=friend"),
@@ -209,11 +209,11 @@ fn forbidden_clients_wake_nothing_and_many_allowed_ones_wake_once() -> Result<()
     for (name, ..) in services {
         until_asleep(&swarm, name)?;
     }
-    let vip = SocketAddr::from((stranger.resolve("private")?[0], 80));
-    flood(&stranger.netns(), vip, 10_000)?;
+    let vip = SocketAddr::from((outsider.resolve("private")?[0], 80));
+    flood(&outsider.netns(), vip, 10_000)?;
     for (host, port) in [(1, 8081), (2, 8081), (1, 8082), (2, 8082)] {
         flood(&client, mesh(&swarm, host, port), 2500)?;
-        flood(&stranger.netns(), mesh(&swarm, host, port), 100)?;
+        flood(&outsider.netns(), mesh(&swarm, host, port), 100)?;
     }
     swarm.run(&format!("ban add {own}"))?;
     until_banned(&swarm.lab, 1, swarm.manager().ip(), 8099);
