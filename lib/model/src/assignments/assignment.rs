@@ -270,7 +270,7 @@ impl ServiceInfo {
         self.sleep_phase().holds_clients() && !self.removed
     }
 
-    /// Those of its endpoints that get new connections. The tasks that its sleep stops get none.
+    /// The endpoints that get new connections. The tasks that a sleep stops get none.
     pub fn backends<'e>(
         &self,
         endpoints: impl Iterator<Item = &'e EndpointInfo>,

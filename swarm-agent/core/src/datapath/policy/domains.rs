@@ -44,9 +44,10 @@ pub(super) struct Labelled {
 /// What the resolver does with a query for a name outside the swarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookup {
-    /// It forwards the query.
+    /// The resolver forwards the query.
     Forward,
-    /// It also records the answer, so that reports can name an address and a later rule covers it.
+    /// The resolver also records the answer, so that reports can name an address and a later rule
+    /// covers it.
     Observe,
     /// It replies only after the answer has been granted.
     Grant,
