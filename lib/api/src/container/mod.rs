@@ -93,6 +93,8 @@ pub struct Container {
     pub oom_killed: bool,
     /// Files that belong to it.
     pub paths: ContainerPaths,
+    /// Whether it is prepared for a task that is still to start.
+    pub is_prepared: bool,
     /// `None` for a task's container.
     pub standalone: Option<Box<Standalone>>,
 }

@@ -9,7 +9,7 @@ use swarm_api::container::{
     Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState,
 };
 use swarm_model::sub_interface::Parent;
-use swarm_model::types::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task};
+use swarm_model::types::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task, TaskState};
 
 /// The ports of this node that lead to a container. On the node's own network there are none.
 fn host_ports(task: Option<&Task>, state: &ContainerState) -> Vec<PortConfig> {
@@ -30,6 +30,8 @@ pub(super) fn container(
     found.effective.apply(&mut spec);
     spec.sysctls.extend(found.netns_sysctls);
     let host_ports = host_ports(task, &state);
+    let is_wanted = task.is_some_and(|it| it.desired_state < TaskState::Shutdown);
+    let is_prepared = is_wanted && state == ContainerState::Created;
     Container {
         id: found.id.to_string(),
         name: found.name,
@@ -66,6 +68,7 @@ pub(super) fn container(
         image_volumes: found.effective.volumes,
         oom_killed: found.oom_killed,
         paths: paths(found.name_files, found.netns),
+        is_prepared,
         standalone: None,
         spec,
     }

@@ -145,3 +145,25 @@ fn an_update_of_the_placement_that_moves_no_task_returns() {
     swarm.manager().swarm(&update).unwrap();
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
+
+#[test]
+fn a_prune_spares_the_container_that_an_update_has_prepared() {
+    let swarm = Swarm::up(1).unwrap();
+    let until_listed = |command: &str, part: &str| {
+        let is_listed = || swarm.run(command).is_ok_and(|it| it.contains(part));
+        wait::until_true(part, CONVERGE_TIMEOUT, is_listed).unwrap();
+    };
+    // As process 1, `sleep` ignores its stop signal.
+    let words = format!("--stop-grace-period=1h {} sleep 1h", swarm.lab.web_image());
+    let old = swarm.start("slow", 1, &words).unwrap();
+    swarm.run("service update --detach --force slow").unwrap();
+    until_listed("service ps slow --format={{.CurrentState}}", "Ready");
+    swarm.run("system prune --all --force").unwrap();
+    swarm.run(&format!("kill {}", old.container)).unwrap();
+    until_listed(
+        "service inspect slow --format={{.UpdateStatus.State}}",
+        "completed",
+    );
+    let pruned = swarm.run("container prune --force").unwrap();
+    assert!(pruned.contains(&old.container), "{pruned}");
+}

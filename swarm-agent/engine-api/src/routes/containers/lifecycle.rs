@@ -222,13 +222,14 @@ async fn remove_link(
     empty(StatusCode::NO_CONTENT)
 }
 
-/// Removes the containers that do not run.
+/// Removes the containers that do not run, except those that wait for their task's start.
 async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::PRUNE)?;
     let sizes = api.system.disk_usage().await?;
     let mut pruned = ContainersPruned::default();
     for container in api.containers.containers().await? {
         let wanted = !container.is_active()
+            && !container.is_prepared
             && filters::prunable(&filters, &container.labels, container.created_at, now())?;
         if !wanted {
             continue;
