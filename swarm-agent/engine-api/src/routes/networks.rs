@@ -22,6 +22,7 @@ use swarm_model::{
     types::Network,
 };
 
+use super::system::from_containerd;
 use crate::{
     Api, TaskScope,
     access::{
@@ -84,7 +85,11 @@ async fn find_assigned(
 
 async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::NETWORKS)?;
-    let containers = api.containers.containers().await?;
+    // Only this filter needs containerd, without which proxies and deployments must go on.
+    let containers = match filters.values("dangling") {
+        Some(_) => api.containers.containers().await?,
+        None => Vec::new(),
+    };
     let swarm = swarm_networks(&api).await?;
     let used_by_services = match filters.values("dangling") {
         Some(_) if !swarm.is_empty() => used_networks(&api).await?,
@@ -184,20 +189,23 @@ async fn inspect(
 ) -> HandlerResult {
     let scope = query.get("scope").map_or("", String::as_str);
     let verbose = flag(&query, "verbose");
-    let containers = api.containers.containers().await?;
+    let facts = api.system.facts().await;
+    let listed = from_containerd(&facts, api.containers.containers()).await;
+    // Clients inspect a swarm's network before they create a service on it, also on a sick manager.
+    let containers = listed.as_deref().unwrap_or_default();
     let local = api.networks.local_networks().await?;
     if scope != "local" && !(scope.is_empty() && is_users_own(&local, &id)) {
         match preconditions::check_manager(&api.swarm.membership().await) {
             Ok(()) => match api.control.network(&id).await {
                 Ok(network) => {
-                    return inspect_swarm(&api, &network, &containers, verbose, version).await;
+                    return inspect_swarm(&api, &network, containers, verbose, version).await;
                 }
                 Err(error) if error.code == Code::NotFound => {}
                 Err(error) => return Err(error.into()),
             },
             Err(refusal) => {
                 if let Some(network) = find_assigned(&api, &refusal, &id).await? {
-                    return ok(&NetworkResource::from_core(&network, &containers));
+                    return ok(&NetworkResource::from_core(&network, containers));
                 }
             }
         }
@@ -207,7 +215,7 @@ async fn inspect(
         _ => find_local(&local, &id),
     };
     match (found, local::find(&id)) {
-        (Ok(network), _) => ok(&NetworkResource::from_local(network, &containers)),
+        (Ok(network), _) => ok(&NetworkResource::from_local(network, &listed?)),
         (Err(_), Some(network)) if scope != "local" => ok(&local::entry(network)),
         (Err(refusal), _) => Err(refusal.into()),
     }

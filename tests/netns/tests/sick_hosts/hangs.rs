@@ -95,6 +95,8 @@ fn a_hung_containerd_is_named_restarts_nothing_and_lets_commands_reply() {
         ("info", "Swarm: active"),
         ("node ls", "host2"),
         ("status", "nodes"),
+        ("network ls", "ingress"),
+        ("network inspect app", "overlay"),
     ] {
         let began = Instant::now();
         let output = host
@@ -112,7 +114,7 @@ fn a_hung_containerd_is_named_restarts_nothing_and_lets_commands_reply() {
             "{output:?}"
         );
     }
-    create_on_manager(&site, "--name=late");
+    create_on_manager(&site, "--name=late --network=app");
     let refusal = format!("{:#}", host.swarm(&["ps"]).unwrap_err());
     assert!(
         refusal.contains("timed out waiting for containerd"),
