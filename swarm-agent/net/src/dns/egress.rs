@@ -106,6 +106,19 @@ mod tests {
     }
 
     #[test]
+    fn a_chain_of_aliases_is_followed_as_far_as_glibc_does() {
+        let link = |number: usize| name(&format!("a{number}.test."));
+        let alias = |it| Record::from_rdata(link(it), 5, RData::CNAME(CNAME(link(it + 1))));
+        let mut reply = Message::response(1, OpCode::Query);
+        reply.answers = (0..17).map(alias).collect();
+        let last = Record::from_rdata(link(17), 5, RData::A(A::new(192, 0, 2, 1)));
+        reply.answers.push(last);
+        let bytes = reply.to_vec().unwrap();
+        assert_eq!(addresses(&bytes, &link(1)), [([192, 0, 2, 1].into(), 5)]);
+        assert_eq!(addresses(&bytes, &link(0)), []);
+    }
+
+    #[test]
     fn a_dot_within_a_label_stays_escaped() {
         let odd = Name::from_labels([&b"A.example"[..], b"org"]).unwrap();
         let mut request = Message::query();

@@ -101,3 +101,26 @@ impl Answers {
         Some(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_names_displaces_only_the_least_recent_ones_of_its_own_service() {
+        let [flooding, other] = ["1", "2"].map(|it| it.repeat(25).parse::<ServiceId>().unwrap());
+        let mut refused = RefusedLookups::default();
+        refused.count(&other, "old.test", Duration::ZERO);
+        for number in 0..200 {
+            let now = Duration::from_secs(number);
+            refused.count(&flooding, &format!("n{number}.test"), now);
+            refused.count(&flooding, "api.test", now);
+        }
+        let queries = |name: &str| refused.all().find(|it| it.1 == name).map(|it| it.2.0);
+        assert_eq!(refused.all().count(), MAX_NAMES + 1);
+        assert_eq!(
+            ["old.test", "api.test", "n136.test", "n137.test"].map(queries),
+            [Some(1), Some(200), None, Some(1)]
+        );
+    }
+}
