@@ -32,51 +32,12 @@ use swarm_model::{
     },
 };
 
-use super::world::{MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls};
+use super::{
+    lookups::{Result, check, find},
+    world::{MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls},
+};
 
 pub(crate) struct FakeControl(pub(crate) Arc<World>);
-
-type Result<T> = core::result::Result<T, ControlError>;
-
-fn find<'a, T>(
-    items: impl Iterator<Item = &'a T> + Clone,
-    kind: &str,
-    reference: &str,
-    id: impl Fn(&T) -> String,
-    name: impl Fn(&T) -> String,
-) -> Result<&'a T> {
-    if let Some(item) = items.clone().find(|item| id(item) == reference) {
-        return Ok(item);
-    }
-    if let Some(item) = items.clone().find(|item| name(item) == reference) {
-        return Ok(item);
-    }
-    let matches: Vec<_> = items
-        .filter(|item| id(item).starts_with(reference))
-        .collect();
-    match matches.as_slice() {
-        [item] => Ok(item),
-        [] => Err(ControlError::new(
-            Code::NotFound,
-            format!("{kind} {reference} not found"),
-        )),
-        several => Err(ControlError::new(
-            Code::InvalidArgument,
-            format!(
-                "{kind} {reference} is ambiguous ({} matches found)",
-                several.len()
-            ),
-        )
-        .because(Reason::Ambiguous)),
-    }
-}
-
-fn check(seen: Version, current: Version) -> Result<()> {
-    if seen == current {
-        return Ok(());
-    }
-    Err(ControlError::new(Code::Aborted, "update out of sequence"))
-}
 
 impl FakeControl {
     fn service_in(state: &State, reference: &str) -> Result<Service> {

@@ -7,6 +7,7 @@ mod fake_agents;
 pub(crate) mod fake_builder;
 pub(crate) mod fake_control;
 pub(crate) mod fake_host;
+mod lookups;
 pub(crate) mod users;
 pub(crate) mod world;
 
