@@ -2,13 +2,16 @@
 //! Every test has a lab of its own and uses the real binaries.
 
 pub mod api;
+pub mod etcd;
 pub mod load;
 pub mod names;
 pub mod network_plugin;
 pub mod object_store;
 pub mod ordinary_traffic;
+pub mod outside;
 mod programmed;
 pub mod pty;
+pub mod wordpress;
 
 use std::{
     io::Write as _,

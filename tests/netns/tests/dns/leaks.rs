@@ -3,15 +3,13 @@
 use std::{fs, net::UdpSocket, thread};
 
 use swarm_testkit::{lab::Host, netns::Netns, wait};
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
-
-use super::resolv_conf::name_server;
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, outside::name_server};
 
 const NXDOMAIN: u8 = 3;
 
 /// Makes the host's name server reply NXDOMAIN to every query.
 fn serve(host: &Host) {
-    let server = name_server(host, 2);
+    let server = name_server(host, 2).unwrap();
     server.set_read_timeout(None).unwrap();
     thread::spawn(move || {
         let mut message = [0; 512];

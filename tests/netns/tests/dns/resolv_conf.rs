@@ -1,25 +1,10 @@
 //! What tasks take from their host: name servers, search domains, options and its address.
 
-use std::{
-    fs,
-    net::{Ipv4Addr, UdpSocket},
-};
+use std::net::UdpSocket;
 
-use swarm_testkit::lab::Host;
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
+use swarm_tests_netns::{Swarm, Task, outside::name_server};
 
 use crate::refusal;
-
-/// A name server on the host's loopback interface, where tasks cannot reach it themselves.
-pub(super) fn name_server(host: &Host, last: u8) -> UdpSocket {
-    let address = Ipv4Addr::new(127, 0, 0, last);
-    let server = host.netns().run(|| Ok(UdpSocket::bind((address, 53))?));
-    let server = server.unwrap();
-    server.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
-    let file = format!("nameserver {address}\nsearch zone{last}.test\noptions timeout:{last}\n");
-    fs::write(host.resolv_conf(), file).unwrap();
-    server
-}
 
 /// Has the task look up a short name, and returns the name that the server is asked for.
 fn forwarded(task: &Task, server: &UdpSocket) -> String {
@@ -39,7 +24,7 @@ fn forwarded(task: &Task, server: &UdpSocket) -> String {
 fn tasks_follow_the_hosts_resolv_conf_and_keep_their_files_sound() {
     let swarm = Swarm::up(1).unwrap();
     let host = swarm.manager();
-    let first = name_server(host, 2);
+    let first = name_server(host, 2).unwrap();
     let old = swarm.create_web(1).unwrap().remove(0);
     assert_eq!(
         old.exec(&["cat", "/etc/resolv.conf"]).unwrap(),
@@ -47,7 +32,7 @@ fn tasks_follow_the_hosts_resolv_conf_and_keep_their_files_sound() {
     );
     assert_eq!(forwarded(&old, &first), "ldap.zone2.test");
 
-    let second = name_server(host, 3);
+    let second = name_server(host, 3).unwrap();
     let flags = ["--network=app", "--host=host.docker.internal:host-gateway"];
     let both = swarm.create("new", 1, &flags).unwrap();
     let new = both.iter().find(|task| **task != old).unwrap();

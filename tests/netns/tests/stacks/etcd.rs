@@ -1,36 +1,17 @@
 //! `docs/tutorials/etcd.md` with the real etcd. The stack file, the commands and their output are
 //! read from the guide.
 
-use std::{collections::BTreeSet, fs, os::unix::fs::symlink};
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use swarm_testkit::{
-    lab::{Lab, Layer, Start, busybox, copy_with_libraries, find_binary},
-    netns::run,
-    wait,
+use swarm_testkit::{netns::run, wait};
+use swarm_tests_netns::{
+    CONVERGE_TIMEOUT, Swarm, api,
+    etcd::{GUIDE, prepare},
 };
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, api};
 
-const GUIDE: &str = include_str!("../../../../docs/tutorials/etcd.md");
 const SLOTS: [usize; 3] = [1, 2, 3];
-
-/// Writes the guide's stack file, with the lab's registry for the public one, and pushes its image.
-fn prepare(lab: &Lab) -> anyhow::Result<()> {
-    let between = |start, end| GUIDE.split(start).nth(1)?.split(end).next();
-    let file = between("```yaml\n", "```").context("no stack file")?;
-    let file = file.replace("quay.io", lab.registry());
-    fs::write(lab.directory().join("etcd.yml"), file)?;
-    let root = lab.directory().join("etcd");
-    busybox(&root)?;
-    for name in ["etcd", "etcdctl"] {
-        let binary = find_binary(name)?;
-        symlink(&binary, root.join("bin").join(name))?;
-        copy_with_libraries(&root, vec![binary])?;
-    }
-    let image = between("image: quay.io/", "\n").context("no image")?;
-    lab.push(image, &Layer::of(&root)?, &Start::default())
-}
 
 /// Runs the commands of a console block, and compares their output.
 fn follow(swarm: &Swarm, block: &str) {

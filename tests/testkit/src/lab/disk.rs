@@ -20,11 +20,16 @@ pub struct Disk {
 impl Disk {
     /// Mounts a new file system with 2048 inodes on a directory of a lab that nothing uses yet.
     pub fn at(directory: &Path, mebibytes: u64) -> anyhow::Result<Self> {
+        Self::with_inodes(directory, mebibytes, 2048)
+    }
+
+    /// The same with another number of inodes.
+    pub fn with_inodes(directory: &Path, mebibytes: u64, inodes: u32) -> anyhow::Result<Self> {
         let (image, directory) = (directory.with_extension("ext4"), directory.to_owned());
         fs::create_dir_all(&directory)?;
         File::create(&image)?.set_len(mebibytes << 20)?;
         run(Command::new("mkfs.ext4")
-            .args(["-q", "-m0", "-b4096", "-N2048"])
+            .args(["-q", "-m0", "-b4096", &format!("-N{inodes}")])
             .arg(&image))?;
         let disk = Self { directory, image };
         disk.mount()?;

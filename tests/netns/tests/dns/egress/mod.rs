@@ -1,7 +1,5 @@
 //! Egress rules by DNS name.
 
-mod outside;
-
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpStream},
     process::Command,
@@ -13,9 +11,11 @@ use swarm_testkit::{
     connection::{Connection, at, listen},
     wait,
 };
-use swarm_tests_netns::{APP, CONVERGE_TIMEOUT, Swarm, Task, run_with_stdin};
-
-use self::outside::{LINK_LOCAL, Outside};
+use swarm_tests_netns::{
+    APP, CONVERGE_TIMEOUT, Swarm, Task,
+    outside::{LINK_LOCAL, Outside},
+    run_with_stdin,
+};
 
 const RULES: &str = "api.example.com:443,*.example.org:443,*.example.org:7000/tcp";
 

@@ -1,21 +1,17 @@
 //! WordPress with nginx, PHP-FPM, MariaDB and a backup job on three hosts. PHP writes an upload,
 //! MariaDB lists it, nginx serves it, and the job saves it.
 
-mod images;
-
-use std::{fs, process::Command, time::Duration};
+use std::{fs, process::Command};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use swarm_testkit::{lab::Host, netns::run, wait};
-use swarm_tests_netns::{Swarm, api};
+use swarm_testkit::{netns::run, wait};
+use swarm_tests_netns::{
+    Swarm, api,
+    wordpress::{self, Browser, MEDIA, SITE, START_TIMEOUT as TIMEOUT},
+};
 
 use super::{FILES, settled};
-
-const SITE: &str = "http://blog.test";
-const MEDIA: &str = "/index.php?rest_route=/wp/v2/media";
-/// The first start unpacks the images, copies WordPress and creates the database.
-const TIMEOUT: Duration = Duration::from_mins(3);
 
 struct Blog {
     swarm: Swarm,
@@ -24,13 +20,10 @@ struct Blog {
 }
 
 impl Blog {
-    /// A request of a browser outside the swarm, through this host.
-    fn request(&self, host: &Host, path: &str, flags: &[&str]) -> anyhow::Result<String> {
-        let mut curl = self.swarm.lab.client().command("curl");
-        curl.current_dir(self.swarm.lab.directory());
-        curl.args("-sS --fail-with-body -m 50 --noproxy * -b cookies -c cookies".split(' '));
-        curl.args(["--connect-to", &format!("::{}:8080", host.ip())]);
-        run(curl.args(flags).arg(format!("{SITE}{path}")))
+    /// A browser for each host.
+    fn browsers(&self) -> Vec<Browser> {
+        let (lab, hosts) = (&self.swarm.lab, self.swarm.lab.hosts().iter());
+        hosts.map(|it| Browser::new(lab, (it.ip(), 8080))).collect()
     }
 
     fn deploy(&self, tag: &str) -> Vec<settled::Task> {
@@ -45,39 +38,23 @@ impl Blog {
         wait::until("the stack", TIMEOUT, tasks).unwrap()
     }
 
-    /// Fills in the forms for the installation and the login.
-    fn install(&self) {
-        let (host, page) = (self.swarm.manager(), "/wp-admin/install.php");
-        wait::until("the form", TIMEOUT, || self.request(host, page, &[])).unwrap();
-        let form = "weblog_title=Blog&user_name=admin&admin_email=admin@blog.test\
-            &admin_password=secret&admin_password2=secret";
-        let reply = self.request(host, &format!("{page}?step=2"), &["-d", form]);
-        let reply = reply.unwrap();
-        assert!(reply.contains("Success!"), "{reply}");
-        let login = ["-d", "log=admin&pwd=secret"];
-        self.request(host, "/wp-login.php", &login).unwrap();
-    }
-
     /// Uploads a further file, and downloads all so far through every host.
     fn check(&mut self, step: &str) -> anyhow::Result<()> {
-        let hosts = self.swarm.lab.hosts();
-        let mut nonce = String::new();
-        for host in hosts {
-            let ask = || self.request(host, "/wp-admin/admin-ajax.php?action=rest-nonce", &[]);
-            nonce = wait::until(&format!("the site after {step}"), TIMEOUT, ask)?;
+        let browsers = self.browsers();
+        for browser in &browsers {
+            wait::until(&format!("the site after {step}"), TIMEOUT, || {
+                browser.nonce()
+            })?;
         }
-        let text = format!("uploaded after {step}");
-        let file = format!("file={text};filename=upload{}.txt", self.uploads.len());
-        let flags = ["-H", &format!("X-WP-Nonce: {nonce}"), "-F", &file];
-        let reply = self.request(&hosts[self.uploads.len() % hosts.len()], MEDIA, &flags)?;
-        let id = serde_json::from_str::<Value>(&reply)?["id"].as_u64();
-        self.uploads.push((id.context(reply)?, text));
-        for host in hosts {
+        let (number, text) = (self.uploads.len(), format!("uploaded after {step}"));
+        let id = browsers[number % browsers.len()].upload(number.try_into()?, &text)?;
+        self.uploads.push((id, text));
+        for browser in &browsers {
             for (id, text) in &self.uploads {
-                let entry = self.request(host, &format!("{MEDIA}/{id}"), &[])?;
+                let entry = browser.request(&format!("{SITE}{MEDIA}/{id}"), &[])?;
                 let entry: Value = serde_json::from_str(&entry)?;
                 let url = entry["source_url"].as_str().context("no URL")?;
-                let served = self.request(host, url.trim_start_matches(SITE), &[])?;
+                let served = browser.request(url, &[])?;
                 ensure!(served == *text, "after {step}, {url} has {served}");
             }
         }
@@ -102,9 +79,9 @@ fn wordpress_serves_its_uploads_through_every_host_after_an_update_and_a_crash_o
         swarm: Swarm::up(3).unwrap(),
         uploads: Vec::new(),
     };
-    images::push(&blog.swarm.lab).unwrap();
+    wordpress::push_images(&blog.swarm.lab).unwrap();
     let first = blog.deploy("1");
-    blog.install();
+    blog.browsers()[0].install().unwrap();
     blog.check("the installation").unwrap();
 
     let updated = blog.deploy("2");

@@ -109,7 +109,7 @@ fn copy(Image { binaries, data, .. }: &Image, root: &Path) -> anyhow::Result<()>
 }
 
 /// Pushes each image with the tags `1` and `2`.
-pub(super) fn push(lab: &Lab) -> anyhow::Result<()> {
+pub fn push_images(lab: &Lab) -> anyhow::Result<()> {
     for image in &IMAGES {
         let root = lab.directory().join(image.name);
         busybox(&root)?;
