@@ -46,7 +46,7 @@ struct Options {
     /// The manager's binary
     #[arg(long)]
     manager: PathBuf,
-    /// The agent to compare with, instead of the usual peers (overlay)
+    /// The agent to compare with, instead of the usual peers (overlay, scale)
     #[arg(long, requires = "baseline_manager")]
     baseline_agent: Option<PathBuf>,
     /// The manager that belongs to it
@@ -182,15 +182,8 @@ fn main() -> anyhow::Result<ExitCode> {
 fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
     let (agent, manager) = (options.agent.clone(), options.manager.clone());
     let rounds = options.rounds;
-    if let Some(baseline) = options
-        .baseline_agent
-        .clone()
-        .zip(options.baseline_manager.clone())
-    {
-        let is_overlay = matches!(options.name, Name::Overlay);
-        anyhow::ensure!(is_overlay, "only overlay takes --baseline-agent");
-        let rows = baseline::measure(&[(agent, manager), baseline], rounds)?;
-        return Ok(report("overlay-against", &rows));
+    if let (Some(agent), Some(manager)) = (&options.baseline_agent, &options.baseline_manager) {
+        return against_binaries(options, agent, manager);
     }
     if !options.baseline_object.is_empty() {
         return against_objects(options);
@@ -254,6 +247,24 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             (scale::text(&all), scale::json(&all), met)
         }
     })
+}
+
+fn against_binaries(
+    options: &Options,
+    agent: &Path,
+    manager: &Path,
+) -> anyhow::Result<(String, String, bool)> {
+    if matches!(options.name, Name::Scale) {
+        let heartbeat = options.heartbeat.map(std::time::Duration::from_secs);
+        let managers = [&options.manager, manager];
+        let rows = scale::compare(managers, &options.nodes, heartbeat, options.rounds)?;
+        return Ok(report("scale-against", &rows));
+    }
+    let is_overlay = matches!(options.name, Name::Overlay);
+    anyhow::ensure!(is_overlay, "only overlay and scale take --baseline-agent");
+    let ours = (options.agent.clone(), options.manager.clone());
+    let rows = baseline::measure(&[ours, (agent.into(), manager.into())], options.rounds)?;
+    Ok(report("overlay-against", &rows))
 }
 
 fn against_objects(options: &Options) -> anyhow::Result<(String, String, bool)> {

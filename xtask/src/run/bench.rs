@@ -55,7 +55,7 @@ pub(crate) struct Options {
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
     #[arg(long, value_name = "PATH")]
     other: Option<PathBuf>,
-    /// Compare with this git revision, or with the two binaries in this directory (overlay); or
+    /// Compare with this git revision, or with the two binaries in this directory (overlay, scale); or
     /// with this eBPF object, which may be repeated (programs, xdp)
     #[arg(long, value_name = "COMMIT|DIRECTORY|FILE")]
     against: Vec<String>,
@@ -202,10 +202,10 @@ fn check_against(name: &str, against: &[String]) -> anyhow::Result<()> {
         return Ok(());
     }
     anyhow::ensure!(
-        against.is_empty() || name == "overlay",
-        "the benchmark {name} does not take --against: only overlay, programs and xdp do"
+        against.is_empty() || ["overlay", "scale"].contains(&name),
+        "the benchmark {name} does not take --against: only overlay, scale, programs and xdp do"
     );
-    anyhow::ensure!(against.len() <= 1, "overlay takes --against only once");
+    anyhow::ensure!(against.len() <= 1, "{name} takes --against only once");
     Ok(())
 }
 
@@ -235,6 +235,7 @@ mod tests {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
         for (name, against, refusal) in [
             ("overlay", &["main"][..], ""),
+            ("scale", &["main"], ""),
             ("raft", &[], ""),
             ("xdp", &[file, file], ""),
             (
@@ -250,7 +251,7 @@ mod tests {
             (
                 "datapath",
                 &["main"],
-                "the benchmark datapath does not take --against: only overlay, programs and xdp do",
+                "the benchmark datapath does not take --against: only overlay, scale, programs and xdp do",
             ),
         ] {
             let against: Vec<_> = against.iter().copied().map(str::to_owned).collect();

@@ -28,10 +28,10 @@ const NO_ERROR: &str = "writing to a string cannot fail";
 /// One measured quantity of a swarm of one size.
 #[derive(Debug, Clone)]
 pub(crate) struct Figure {
-    name: &'static str,
-    unit: &'static str,
-    nodes: usize,
-    value: f64,
+    pub(super) name: &'static str,
+    pub(super) unit: &'static str,
+    pub(super) nodes: usize,
+    pub(super) value: f64,
 }
 
 impl Figure {

@@ -3,6 +3,7 @@
 //! shows whatever else the machine does.
 
 mod agent;
+mod baseline;
 mod crowd;
 mod election;
 mod figures;
@@ -16,6 +17,7 @@ use std::{
 
 use anyhow::Context as _;
 use swarm_model::{
+    error::Code,
     limits::MAX_REPLICAS,
     requests::TokenRotation,
     types::{EndpointSpec, PortConfig, Role, ServiceMode, ServiceSpec},
@@ -25,6 +27,7 @@ use tokio::{task::JoinSet, time::timeout};
 
 use self::agent::{Agent, Board, Counts, note};
 pub(crate) use self::{
+    baseline::compare,
     crowd::Crowd,
     figures::{Figure, json, text},
 };
@@ -173,7 +176,9 @@ impl Swarm<'_> {
             "ms/s",
             each(rest.ms_per_second),
         );
-        add(figures::STATUS, "ms", ms(self.status().await?));
+        if let Some(time) = self.status().await? {
+            add(figures::STATUS, "ms", ms(time));
+        }
         let times = self.change_endpoints().await?;
         add(
             "endpoint change, p50",
@@ -266,18 +271,22 @@ impl Swarm<'_> {
         })
     }
 
-    /// The median time in which a follower gets the reply to `swarm-manager status`.
-    async fn status(&self) -> anyhow::Result<Duration> {
+    /// The median time in which a follower gets the reply to `swarm-manager status`. A baseline
+    /// before 0.5.0 lacks that call.
+    async fn status(&self) -> anyhow::Result<Option<Duration>> {
         let mut times = Vec::new();
         let all = &self.managers.all;
         let follower = &all[(self.managers.leader().await? + 1) % all.len()];
         for _ in 0..5 {
             let began = Instant::now();
-            follower.agents().findings().await?;
+            match follower.agents().findings().await {
+                Err(older) if older.code == Code::Unimplemented => return Ok(None),
+                reply => drop(reply?),
+            }
             times.push(began.elapsed());
         }
         times.sort();
-        Ok(times[times.len() / 2])
+        Ok(Some(times[times.len() / 2]))
     }
 
     /// Changes endpoints that all nodes know, one after the other. Returns the times until the last
