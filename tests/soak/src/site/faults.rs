@@ -47,7 +47,7 @@ impl Fault {
         match self {
             Self::PowerCut | Self::Reboot | Self::Unplugged | Self::DeadAgent => Some("node-down"),
             Self::DeadContainerd | Self::HungContainerd | Self::FrozenDisk => Some("node-sick"),
-            Self::BlockedVxlan => Some("path"),
+            Self::BlockedVxlan => Some("cut-off"),
             Self::BrokenRunc => None,
         }
     }

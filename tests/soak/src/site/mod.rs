@@ -121,7 +121,7 @@ impl Site {
 
     /// Upgrades one host after the other, and turns on what is new.
     fn upgrade(&mut self, plan: &Plan) -> anyhow::Result<()> {
-        self.settle()?;
+        self.settle(None)?;
         for number in HOSTS {
             note(format_args!("upgrading host{number}"));
             let host = self.swarm.lab.host_mut(number);
@@ -139,7 +139,7 @@ impl Site {
                 Ok(())
             })?;
             pause_until(Instant::now() + MIXED_TIME);
-            self.settle()?;
+            self.settle(None)?;
         }
         let lab = &self.swarm.lab;
         let deploy = || stacks::TOOLS.deploy(lab, lab.host(1), 1);
@@ -151,7 +151,7 @@ impl Site {
         let readers = [Target::Api, Target::Wiki];
         self.clients
             .extend(readers.map(|it| Client::start(&self.machine, it)));
-        self.settle()
+        self.settle(None)
     }
 
     fn operate(&mut self, mut operator: Operator, duration: Duration) -> anyhow::Result<()> {
@@ -163,7 +163,7 @@ impl Site {
             check(self.try_forbidden_calls());
             observer.set_faulty(Some(round.host));
             self.play(&round)?;
-            self.settle()?;
+            self.settle(Some(round.host))?;
             observer.set_faulty(None);
             usage.sample(&self.swarm.lab)?;
         }
@@ -204,10 +204,10 @@ impl Site {
     }
 
     /// Waits until everything serves and `status` says nothing. Then looks for losses.
-    fn settle(&self) -> anyhow::Result<()> {
+    fn settle(&self, faulty: Option<usize>) -> anyhow::Result<()> {
         let (lab, began, mut last) = (&self.swarm.lab, Instant::now(), String::new());
         wait::until("the site to settle", SETTLE_TIMEOUT, || {
-            let settled = self.ensure_settled();
+            let settled = self.ensure_settled(faulty);
             if let Err(reason) = &settled {
                 last = format!("{reason:#}");
                 pause_until(Instant::now() + Duration::from_secs(1));
@@ -231,14 +231,12 @@ impl Site {
         Ok(())
     }
 
-    fn ensure_settled(&self) -> anyhow::Result<()> {
+    fn ensure_settled(&self, faulty: Option<usize>) -> anyhow::Result<()> {
         let lab = &self.swarm.lab;
         for host in lab.hosts() {
             let problems = status::problems(&host.socket())?;
-            // Nothing moves back after a drain unless the operator follows this advice.
-            if let Some(together) = problems.iter().find(|it| it.kind == "members-together") {
-                let words = together.remedy.split('#').next().unwrap_or_default();
-                command(lab, 1, words.trim_start_matches("swarm-manager "))?;
+            for problem in &problems {
+                operator::attend(lab, problem, faulty)?;
             }
             ensure!(problems.is_empty(), "{}", status::lines(&problems));
         }
@@ -344,7 +342,11 @@ fn save_logs(lab: &Lab, directory: &Path) -> anyhow::Result<()> {
             (host.log(), "agent"),
             (host.state_dir().join("manager.log"), "manager"),
         ] {
-            fs::copy(log, directory.join(format!("{}-{daemon}.log", host.name())))?;
+            let copy = fs::copy(
+                &log,
+                directory.join(format!("{}-{daemon}.log", host.name())),
+            );
+            check(copy.with_context(|| format!("cannot save {}", log.display())));
         }
     }
     Ok(())

@@ -8,6 +8,7 @@ use super::{
     faults::Fault,
     journal,
     stacks::{FIRST, Stack, TOOLS},
+    status::Problem,
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -127,6 +128,28 @@ pub(super) fn command(lab: &Lab, host: usize, words: &str) -> anyhow::Result<Str
     journal::note(format_args!("  host{host}$ {words}"));
     let words: Vec<_> = words.split_whitespace().collect();
     lab.host(host).swarm(&words)
+}
+
+/// Deals with the two problems that rightly wait for an operator after a fault of this host.
+pub(super) fn attend(lab: &Lab, problem: &Problem, faulty: Option<usize>) -> anyhow::Result<()> {
+    let (name, _) = problem.text.split_once(':').unwrap_or_default();
+    if problem.kind == "members-together" {
+        // Nothing moves back after a drain.
+        let words = problem.remedy.split('#').next().unwrap_or_default();
+        command(lab, 1, words.trim_start_matches("swarm-manager "))?;
+    } else if let Some(host) = faulty.filter(|_| problem.kind == "update-paused") {
+        // A task whose data is on the faulty host could not start elsewhere.
+        let print = |words: &[&str]| lab.host(1).swarm(&[&["service"], words, &[name]].concat());
+        let mounts = print(&[
+            "inspect",
+            "--format={{json .Spec.TaskTemplate.ContainerSpec.Mounts}}",
+        ])?;
+        let errors = print(&["ps", "--format={{.Node}}:{{.Error}}"])?;
+        if mounts.contains(r#""Type":"volume""#) && errors.contains(&format!("host{host}:\"")) {
+            command(lab, 1, &format!("service update --detach {name}"))?;
+        }
+    }
+    Ok(())
 }
 
 impl Round {

@@ -22,6 +22,8 @@ use super::{
 
 /// The age from which an outage needs a cause.
 const GRACE: Duration = Duration::from_mins(1);
+/// Time that an outage may outlast its cause: Traefik, for one, polls for a service that is back.
+const RECOVERY: Duration = Duration::from_secs(15);
 const PERIOD: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,6 +79,8 @@ struct Watched {
     record: Arc<Mutex<Record>>,
     printed: Option<Instant>,
     failed: Option<Instant>,
+    /// The last time at which `status` named a cause.
+    explained: Option<Instant>,
 }
 
 impl Observer {
@@ -86,6 +90,7 @@ impl Observer {
             record: Arc::clone(&client.record),
             printed: None,
             failed: None,
+            explained: None,
         };
         let mut all: Vec<_> = clients.iter().map(watch).collect();
         let (faulty, (stop, stopped)) = (Arc::<Mutex<Option<usize>>>::default(), mpsc::channel());
@@ -135,14 +140,16 @@ impl Watched {
         let causes = all.iter().filter(|it| it.kind != "policy-denied");
         let causes = causes.filter(|it| names.iter().any(|name| it.text.contains(name)));
         let (causes, since) = (causes.cloned().collect::<Vec<_>>(), Some(outage.since));
+        let is_recovering = self.explained.is_some_and(|it| it.elapsed() < RECOVERY);
         if !causes.is_empty() {
+            self.explained = Some(Instant::now());
             if std::mem::replace(&mut self.printed, since) != since {
                 journal::note(format_args!(
                     "  {target:?} is down, and status says:{}",
                     lines(&causes)
                 ));
             }
-        } else if self.failed != since && self.stays_down(outage.since) {
+        } else if !is_recovering && self.failed != since && self.stays_down(outage.since) {
             self.failed = since;
             let (age, error) = (outage.since.elapsed(), outage.last_error);
             journal::fail(format_args!(
