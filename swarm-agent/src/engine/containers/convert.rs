@@ -6,7 +6,7 @@ use swarm_agent_core::worker::uses_host_network;
 use swarm_agent_executor::{self as executor, Status};
 use swarm_agent_net::Mac;
 use swarm_api::container::{
-    Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState,
+    Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState, TASK_ID_LABEL,
 };
 use swarm_model::sub_interface::Parent;
 use swarm_model::types::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task, TaskState};
@@ -30,7 +30,9 @@ pub(super) fn container(
     found.effective.apply(&mut spec);
     spec.sysctls.extend(found.netns_sysctls);
     let host_ports = host_ports(task, &state);
-    let is_wanted = task.is_some_and(|it| it.desired_state < TaskState::Shutdown);
+    // The stored assignments lack a new task while the disk is full.
+    let is_wanted = spec.labels.contains_key(TASK_ID_LABEL)
+        && task.is_none_or(|it| it.desired_state < TaskState::Shutdown);
     let is_prepared = is_wanted && state == ContainerState::Created;
     Container {
         id: found.id.to_string(),

@@ -159,6 +159,9 @@ fn a_prune_spares_the_container_that_an_update_has_prepared() {
     swarm.run("service update --detach --force slow").unwrap();
     until_listed("service ps slow --format={{.CurrentState}}", "Ready");
     swarm.run("system prune --all --force").unwrap();
+    // On a full disk the agent cannot store its assignments.
+    std::fs::remove_file(swarm.manager().state_dir().join("assignments.json")).unwrap();
+    swarm.run("container prune --force").unwrap();
     swarm.run(&format!("kill {}", old.container)).unwrap();
     until_listed(
         "service inspect slow --format={{.UpdateStatus.State}}",
