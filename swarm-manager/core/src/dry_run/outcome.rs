@@ -216,14 +216,29 @@ fn count_rollout(before: &Store, new: &Service, world: &World<'_>, step: &mut Pl
         }
         let slots = left.iter().map(|it| &it.0.1);
         (step.details).extend((left.len() > 1).then(|| order(new, slots, after)));
-        if rollout.was_empty && has > 0 {
-            (step.details).push("gap: no task serves until a new one has started".to_owned());
-        }
+        let stopped_first = left
+            .iter()
+            .filter(|it| !*it.1)
+            .flat_map(|it| &old_slots[&it.0.1]);
+        (step.details).extend(gap(rollout.was_empty && has > 0, stopped_first.copied()));
     }
     for (verb, count) in [("starts", step.started), ("stops", step.stopped)] {
         parts.extend((count > 0).then(|| format!("{verb} {}", tasks(count))));
     }
     step.summary = parts.join(", ");
+}
+
+/// The detail about a time without service. `stopped_first` are the tasks that stop before their
+/// successors run.
+fn gap<'t>(was_empty: bool, mut stopped_first: impl Iterator<Item = &'t Task>) -> Option<String> {
+    let text = if was_empty {
+        "no task serves until a new one has started"
+    } else if stopped_first.any(|it| it.host_ports().next().is_some()) {
+        "a node's host ports are closed until its new task has started"
+    } else {
+        return None;
+    };
+    Some(format!("gap: {text}"))
 }
 
 fn task_name(service: &Service, (number, node): &Slot, store: &Store) -> String {

@@ -88,6 +88,26 @@ const GAP: &str = "gap: no task serves until a new one has started";
 const IMAGE: &str = "image: nginx:1 -> nginx:2";
 
 #[test]
+fn a_host_port_has_a_gap_while_another_replica_serves() {
+    use swarm_model::types::{EndpointSpec, PortConfig, PublishMode};
+    let (mut world, mut spec) = (World::new(), service_spec("web", 2));
+    let port = PortConfig {
+        target_port: 80,
+        published_port: 8080,
+        publish_mode: PublishMode::Host,
+        ..PortConfig::default()
+    };
+    spec.endpoint = Some(EndpointSpec {
+        ports: [port].into(),
+        ..EndpointSpec::default()
+    });
+    world.create(spec);
+    let plan = edited(&world, "web", new_image);
+    let gap = "gap: a node's host ports are closed until its new task has started";
+    assert_eq!(plan.last().unwrap(), gap, "{plan:?}");
+}
+
+#[test]
 fn a_rollout_is_counted_whole_with_its_order_and_its_gap() {
     let mut world = World::new();
     world.create(service_spec("web", 3));
