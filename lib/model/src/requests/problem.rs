@@ -43,7 +43,7 @@ kinds! {
     DuplicateNode "duplicate-node" "swarm-manager node ps {}   # these run on the first machine; switch the second one off"
     NodeSick "node-sick" "journalctl -u containerd -n 50   # on {}"
     NodeWarning "node-warning" "swarm-manager node inspect --pretty {}"
-    DiskFull "disk-full" "swarm-manager system df   # on {}"
+    DiskFull "disk-full" "swarm-manager system df --verbose   # on {}"
     SlowDisk "slow-disk" "cat /proc/pressure/io   # on {}; then take load off its disk, or demote it"
     MapFull "map-full" "swarm-agent datapath show   # on {}"
     CertificateExpires "certificate-expires" "journalctl -u swarm-agent -g certificate   # on {}"

@@ -38,7 +38,7 @@ fn reported_sickness(node: &Node, found: &HostFindings) -> Option<Problem> {
     let mut problem = if let Some(cause) = unwritable(found) {
         problem.because(cause).then(on_node("journalctl -k -n 50"))
     } else if let Some(disk) = found.disks.iter().find(|it| it.is_exhausted) {
-        with_full_disk(problem, disk).then(on_node("swarm-manager system df"))
+        with_full_disk(problem, disk).then(on_node("swarm-manager system df --verbose"))
     } else if !found.containerd_error.is_empty() {
         problem
             .because(&found.containerd_error)
