@@ -101,6 +101,8 @@ impl Site {
             1,
             &format!("swarm update --ingress-address={}", lab.free_ip()),
         )?;
+        // The default would not compact the Raft log within an hour.
+        command(lab, 1, "swarm update --snapshot-interval=500")?;
         for stack in stacks::FIRST {
             stack.deploy(lab, lab.host(1), 0)?;
         }
