@@ -277,6 +277,7 @@ fn a_task_cannot_have_the_nic_write_into_the_headers() {
             .find(|(reason, _)| *reason == DropReason::Checksum);
         found.map_or(0, |(_, packets)| *packets)
     };
+    let mut is_corrected = false;
     // The protocol, both addresses, the ports and the length.
     let places = [IP + 8, IP + 12, IP + 18, UDP, UDP + 2, UDP + 4];
     for (place, to) in places
@@ -284,7 +285,21 @@ fn a_task_cannot_have_the_nic_write_into_the_headers() {
         .flat_map(|place| [(place, FAR), (place, NODE_B)])
     {
         let before = dropped();
+        let receiver = raw_udp_socket(if to == FAR { &cluster.far } else { &cluster.b });
         match send_with_checksum_at(&cluster.one, "eth0", &frame(to), (place, 0)) {
+            // Some builds of Linux 7.3 move the place to UDP's checksum before the programs run.
+            Ok(()) if dropped() == before => {
+                is_corrected = true;
+                let (mut got, sent) = ([0; 64], &frame(to)[usize::from(IP)..]);
+                receiver.recv(&mut got).unwrap();
+                // SNAT changes the source of a packet to a node.
+                let intact = if to == FAR { 12..26 } else { 22..26 };
+                assert_eq!(
+                    got[intact.clone()],
+                    sent[intact],
+                    "checksum at byte {place}"
+                );
+            }
             Ok(()) => assert_eq!(dropped(), before + 1, "checksum at byte {place}"),
             // Linux 7.3 refuses places in the IP header itself.
             Err(error) => assert!(
@@ -306,12 +321,25 @@ fn a_task_cannot_have_the_nic_write_into_the_headers() {
     for (frame, place) in [(error, UDP + 8 + 20), (first, UDP + 2)] {
         send_with_checksum_at(&cluster.one, "eth0", &frame, (place, 0)).unwrap();
     }
-    assert_eq!(dropped(), before + 2);
+    let after = before + 2 - u64::from(is_corrected);
+    assert_eq!(dropped(), after);
     // In the content, as for a tunnel inside the task.
     let mut tunnelled = frame(FAR);
     tunnelled[usize::from(UDP) + 6..][..2].fill(0); // UDP without a checksum
     send_with_checksum_at(&cluster.one, "eth0", &tunnelled, (UDP + 8, 2)).unwrap();
-    assert_eq!(far.recv(&mut [0; 64]).unwrap(), 6);
+    assert_eq!(dropped(), after);
+    // A kernel that moves the place gives this datagram a wrong checksum.
+    assert!(is_corrected || far.recv(&mut [0; 64]).unwrap() == 6);
+}
+
+/// A socket that gets every UDP packet with its IP header, whatever its checksum.
+fn raw_udp_socket(netns: &Netns) -> UdpSocket {
+    use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
+    let (family, flags) = (AddressFamily::Inet, SockFlag::SOCK_CLOEXEC);
+    let open = || Ok(socket(family, SockType::Raw, flags, SockProtocol::Udp)?);
+    let raw = UdpSocket::from(netns.run(open).unwrap());
+    raw.set_read_timeout(Some(DEADLINE)).unwrap();
+    raw
 }
 
 /// The node is on that network, and has a route there for what it sends itself.
