@@ -18,6 +18,6 @@ pub struct SleepStatus {
     pub since: String,
     /// When it was last woken.
     pub woken_at: Option<String>,
-    /// Who has last woken the service.
+    /// The cause of the last wake.
     pub woken_by: String,
 }
