@@ -112,6 +112,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_conffiles_are_as_released() {
+        for (file, released) in [
+            (
+                "packaging/default/swarm-agent",
+                "0d90712e38ec87f4c42467ea3cfb7dea7898beee",
+            ),
+            (
+                "packaging/fail2ban/swarm.conf",
+                "1cb0c743fa8e2a768b401008f894e4c4e462f6b0",
+            ),
+        ] {
+            let mut git = process::command("git");
+            git.arg("hash-object").arg(workspace::root().join(file));
+            assert_eq!(
+                process::output(&mut git).unwrap().trim(),
+                released,
+                "{file} must not change: where the operator has edited it, dpkg would stop the upgrade for a question"
+            );
+        }
+    }
+
+    #[test]
     fn versions_of_glibc_are_compared_by_number() {
         let headers =
             "0x01 0x00 05 GLIBC_2.9\n 0x02 GLIBC_2.34\n GLIBC_2.2.5 GLIBC_PRIVATE GCC_4.2.0";
