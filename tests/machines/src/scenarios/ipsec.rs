@@ -31,12 +31,12 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
         )?;
         run.report.check(
             &format!("{mode}: the overlay and the mesh work, all in ESP"),
-            || only_esp(swarm, || visits(run, swarm)),
+            || only_esp(run, swarm, || visits(run, swarm)),
         );
         if mode == "tunnel" {
             run.report.check(
                 "tunnel: published ports and outbound traffic work, all in ESP",
-                || only_esp(swarm, || through_the_peer(run, swarm)),
+                || only_esp(run, swarm, || through_the_peer(run, swarm)),
             );
         }
         Ok(())
@@ -72,17 +72,29 @@ fn through_the_peer(run: &Run, swarm: &Swarm) -> anyhow::Result<()> {
 
 /// Counts what the manager's NIC sends to the worker meanwhile. Received packets would show twice,
 /// before and after their decryption, so the worker counts the other direction.
-fn only_esp(swarm: &Swarm, work: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+fn only_esp(
+    run: &Run,
+    swarm: &Swarm,
+    work: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let (one, other) = (swarm.manager.address, swarm.worker.address);
+    let (between, gateway) = (format!("ip host {one} and host {other}"), run.address(1));
+    let marker = format!("udp dst port 9 and dst host {gateway}");
     let start = format!(
-        "systemd-run -q --collect --unit=capture tcpdump -Z root -U -Q out -i eth0 -w /run/capture ip host {one} and host {other}
+        "systemd-run -q --collect --unit=capture tcpdump -Z root -U -Q out -i eth0 -w /run/capture '({between}) or ({marker})'
         until journalctl -q -I -u capture | grep -q listening; do :; done"
+    );
+    // tcpdump gets packets from the kernel up to a second late, and loses the rest when it is
+    // stopped. The capture is complete once it has a marker that was sent last.
+    let stop = format!(
+        "echo >/dev/udp/{gateway}/9
+        until tcpdump -nr /run/capture {marker} 2>/dev/null | grep -q .; do :; done
+        systemctl stop capture
+        tcpdump -nr /run/capture {between} 2>/dev/null"
     );
     swarm.both(|machine| machine.sh(&start))?;
     let worked = work();
-    let sent = swarm.both(|machine| {
-        machine.sh("systemctl stop capture; tcpdump -nr /run/capture 2>/dev/null")
-    })?;
+    let sent = swarm.both(|machine| machine.sh(&stop))?;
     worked?;
     for packets in sent {
         let clear: Vec<_> = packets.lines().filter(|it| !it.contains("ESP(")).collect();
