@@ -92,14 +92,14 @@ fn an_encrypted_network_is_not_readable_between_nodes_and_changes_keys_without_l
     let flags = ["--network", "app", "--network", "secret"];
     let tasks = swarm.create("both", 2, &flags).unwrap();
     let captures = [1, 2].map(|host| Capture::start(swarm.lab.host(host), swarm.lab.directory()));
-    for (prefix, words) in [(OPEN, WORDS[0]), (SECRET, WORDS[1])] {
+    // tcpdump gets packets up to a second late: with the open words, it has all that came before.
+    for (prefix, words) in [(SECRET, WORDS[1]), (OPEN, WORDS[0])] {
         let (from, to) = (on(&tasks, 1, prefix), on(&tasks, 2, prefix));
         let echo = UdpEcho::start(&to, 0).unwrap();
         wait::until("a reply", CONVERGE_TIMEOUT, || {
             udp_round_trip_with(&from.netns, echo.address, words)
         })
         .unwrap();
-        bulk(&from.netns, &to, 50_000_000).unwrap();
     }
     for capture in &captures {
         wait::until("the capture", CONVERGE_TIMEOUT, || {
@@ -113,6 +113,10 @@ fn an_encrypted_network_is_not_readable_between_nodes_and_changes_keys_without_l
         assert!(!capture.has_seen(WORDS[1]));
     }
     drop(captures);
+    for prefix in [OPEN, SECRET] {
+        let (from, to) = (on(&tasks, 1, prefix), on(&tasks, 2, prefix));
+        bulk(&from.netns, &to, 50_000_000).unwrap();
+    }
     keys_change(&swarm, &tasks);
     survives_the_agent(&mut swarm, &tasks);
 }
