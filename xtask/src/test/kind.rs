@@ -156,6 +156,7 @@ impl Kind {
                 Need::Test,
                 Need::Page,
                 Need::NewClient,
+                Need::Backups,
             ],
             Self::Unit => &[Need::Nextest, Need::Lab, Need::Test, Need::Page],
             Self::Main
