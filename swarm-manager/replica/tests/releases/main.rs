@@ -13,6 +13,7 @@
 #![expect(clippy::unwrap_used, reason = "tests and their helpers")]
 
 mod log;
+mod sleep_and_names;
 mod specs;
 mod swarm;
 
