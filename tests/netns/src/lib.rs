@@ -11,6 +11,7 @@ pub mod ordinary_traffic;
 pub mod outside;
 mod programmed;
 pub mod pty;
+pub mod releases;
 pub mod wordpress;
 
 use std::{

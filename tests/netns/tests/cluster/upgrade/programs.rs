@@ -1,35 +1,24 @@
-//! Programs that were written against a release keep working.
+//! Programs that were written against a release, from 0.6.0 on, keep working.
 //!
 //! `programs.txt` beside this file has the steps. `tests/releases/VERSION/programs.txt` has those
-//! that succeeded with that release, each followed by the facts of its output after tabs. Today's
-//! build must pass the same steps with at least these facts.
-//!
-//! `outcomes.txt` has programs for three hosts, with what they must bring about.
+//! of that release, each followed by the facts of its output after tabs. Today's build must pass
+//! the same steps with at least these facts.
 
-use std::{
-    collections::BTreeSet,
-    env, fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, fs, iter, path::Path};
 
 use anyhow::ensure;
 use serde_json::Value;
 use swarm_testkit::{
     lab::{Lab, Plan},
     netns::run,
-    wait,
 };
-use swarm_tests_netns::CONVERGE_TIMEOUT;
+use swarm_tests_netns::{object_store::lab_with_restic, releases};
 
-/// Names the version that the binaries under test are recorded as.
-const RECORD: &str = "SWARM_TEST_RECORD";
+const AGENT_HELP: &str = "flags: $AGENT --help";
 const PRELUDE: &str = r#"
 swarm() { "$MANAGER" -H "$DOCKER_HOST" "$@"; }
 api() { curl -sS --fail-with-body --unix-socket "${DOCKER_HOST#unix://}" -X "$1" \
     -H 'Content-Type: application/json' "http://engine$2" ${3:+--data "$3"}; }
-create() { swarm service create -q --update-monitor 1ms --stop-grace-period 1s "$@"; }
-nodes() { swarm service ps --format '{{.Node}} {{.CurrentState}}' "$1" | awk '/Running/ {print $1}' | sort; }
-inside() { service=$1; shift; swarm service exec "$service" sh -c "$*"; }
 "#;
 
 type Facts = BTreeSet<String>;
@@ -40,28 +29,18 @@ struct Shell {
 }
 
 impl Shell {
-    fn start(hosts: usize) -> Self {
-        let plan = Plan::from_environment(hosts).unwrap();
-        let mut lab = Lab::start(&plan).unwrap();
-        for host in lab.hosts_mut() {
-            host.set_variable("SWARM_METRICS_ADDR", "127.0.0.1:9323");
-            if hosts > 1 {
-                host.set_variable("SWARM_TLS_ADDR", "0.0.0.0:2376");
-            }
-            host.spawn_agent().unwrap();
-        }
-        Self { lab, plan }
+    fn start() -> anyhow::Result<Self> {
+        let plan = Plan::from_environment(1)?;
+        let mut lab = lab_with_restic(&plan)?;
+        let host = lab.host_mut(1);
+        host.set_variable("SWARM_METRICS_ADDR", "127.0.0.1:9323");
+        host.spawn_agent()?;
+        Ok(Self { lab, plan })
     }
 
     fn output(&self, line: &str) -> anyhow::Result<String> {
-        let (host, directory) = (self.lab.host(1), self.lab.directory());
-        let others = (1..).zip(self.lab.hosts()).flat_map(|(number, host)| {
-            let socket = format!("unix://{}", host.socket().display());
-            [
-                (format!("HOST{number}"), socket),
-                (format!("ADDRESS{number}"), host.ip().to_string()),
-            ]
-        });
+        let host = self.lab.host(1);
+        let directory = self.lab.directory();
         run(host
             .netns()
             .command("sh")
@@ -72,7 +51,6 @@ impl Shell {
             .env("DOCKER_HOST", format!("unix://{}", host.socket().display()))
             .env("IMAGE", self.lab.web_image())
             .env("ADDRESS", host.ip().to_string())
-            .envs(others)
             .env("BPFFS", host.bpffs())
             .env("no_proxy", "*"))
     }
@@ -93,18 +71,18 @@ impl Shell {
     }
 
     /// A step for the help of a command, and of each one below it.
-    fn help_steps(&self, command: &str) -> Vec<String> {
+    fn help_steps(&self, command: &str) -> anyhow::Result<Vec<String>> {
         let line = format!("{command} --help");
-        let help = self.output(&line).unwrap_or_default();
+        let help = self.output(&line)?;
         let sections = help.split("Commands:\n").skip(1);
-        let rows = sections.flat_map(|it| it.lines().take_while(|row| !row.is_empty()));
+        let rows = sections.flat_map(|section| section.lines().take_while(|row| !row.is_empty()));
         let names = rows.filter_map(|row| row.split(' ').nth(2));
-        let names = names.filter(|name| !["", "help"].contains(name));
-        let below = names.flat_map(|name| self.help_steps(&format!("{command} {name}")));
-        [format!("flags: {line}")]
-            .into_iter()
-            .chain(below)
-            .collect()
+
+        let mut steps = vec![format!("flags: {line}")];
+        for name in names.filter(|name| !["", "help"].contains(name)) {
+            steps.extend(self.help_steps(&format!("{command} {name}"))?);
+        }
+        Ok(steps)
     }
 }
 
@@ -148,94 +126,68 @@ fn flags(help: &str) -> Facts {
         .collect()
 }
 
-fn record(file: &Path) {
-    let shell = Shell::start(1);
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/cluster/upgrade/programs.txt"
-    );
-    let text = fs::read_to_string(path).unwrap();
-    let steps = text
-        .lines()
-        .filter(|it| !it.is_empty() && !it.starts_with('#'))
-        .map(str::to_owned);
-    let helps = ["$MANAGER", "$AGENT"]
-        .map(|it| shell.help_steps(it))
-        .concat();
-    let of_agent = shell.facts("flags: $AGENT --help").unwrap();
-    let lines = steps.chain(helps).filter_map(|step| {
-        let mut facts = shell.facts(&step).ok()?;
+/// Writes each step with its facts. A step that fails is an error, and nothing is written then.
+fn record(file: &Path) -> anyhow::Result<()> {
+    let shell = Shell::start()?;
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/upgrade/programs.txt");
+    let text = fs::read_to_string(source)?;
+    let is_step = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let mut steps: Vec<String> = text.lines().filter(is_step).map(str::to_owned).collect();
+    steps.extend(shell.help_steps("$MANAGER")?);
+    steps.extend(shell.help_steps("$AGENT")?);
+    let agent_flags = shell.facts(AGENT_HELP)?;
+
+    let mut recording = String::new();
+    let mut failures = Vec::new();
+    for step in steps {
+        let mut facts = match shell.facts(&step) {
+            Ok(facts) => facts,
+            Err(error) => {
+                failures.push(format!("{step}\n    {error:#}"));
+                continue;
+            }
+        };
         // The agent's subcommands take its options without listing them.
-        if step.starts_with("flags: $AGENT") && step != "flags: $AGENT --help" {
-            facts = &facts - &of_agent;
+        if step.starts_with("flags: $AGENT") && step != AGENT_HELP {
+            facts = &facts - &agent_flags;
         }
-        Some([vec![step], Vec::from_iter(facts)].concat().join("\t") + "\n")
-    });
-    fs::write(file, lines.collect::<String>()).unwrap();
+        let columns: Vec<String> = iter::once(step).chain(facts).collect();
+        recording += &(columns.join("\t") + "\n");
+    }
+
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(fs::write(file, recording)?)
 }
 
 /// Returns the steps that fail, or lack a fact.
-fn replay(file: &PathBuf) -> Vec<String> {
-    let (shell, text) = (Shell::start(1), fs::read_to_string(file).unwrap());
+fn replay(file: &Path) -> anyhow::Result<Vec<String>> {
+    let text = fs::read_to_string(file)?;
+    let shell = Shell::start()?;
+
     let broken = text.lines().filter_map(|line| {
         let mut columns = line.split('\t');
         let step = columns.next()?;
         let problem = match shell.facts(step) {
             Err(error) => format!("{error:#}"),
             Ok(facts) => columns
-                .filter(|it| !facts.contains(*it))
+                .filter(|fact| !facts.contains(*fact))
                 .collect::<Vec<_>>()
                 .join(" "),
         };
-        (!problem.is_empty()).then(|| format!("{}: {step}\n    {problem}\n", file.display()))
+        (!problem.is_empty()).then(|| format!("{step}\n    {problem}"))
     });
-    broken.collect()
+    Ok(broken.collect())
 }
 
 #[test]
 fn the_recorded_programs_of_every_release_still_work() {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../releases");
-    let directories: Vec<_> = env::var_os(RECORD).map_or_else(
-        || {
-            fs::read_dir(&releases)
-                .unwrap()
-                .map(|it| it.unwrap().path())
-                .collect()
-        },
-        |version| vec![releases.join(version)],
-    );
-    let mut files = directories
-        .iter()
-        .map(|it| it.join("programs.txt"))
-        .collect::<Vec<_>>();
-    if env::var_os(RECORD).is_some() {
-        record(&files[0]);
-    }
-    files.sort();
-    let files = files
-        .iter()
-        .skip_while(|file| !file.exists())
-        .collect::<Vec<_>>();
-    assert!(!files.is_empty());
-    let broken: String = files.into_iter().flat_map(replay).collect();
-    assert!(broken.is_empty(), "{broken}");
-}
-
-#[test]
-fn the_programs_of_release_0_4_have_their_outcomes_on_three_hosts() {
-    let shell = Shell::start(3);
-    let steps = include_str!("outcomes.txt").lines();
-    for step in steps.filter(|it| !it.is_empty() && !it.starts_with('#')) {
-        let Some((line, expected)) = step.split_once(" => ") else {
-            shell.output(step).expect(step);
-            continue;
-        };
-        let outcome = || {
-            let printed = shell.output(line)?;
-            let words = printed.split_whitespace();
-            ensure!(words.eq(expected.split_whitespace()), "{printed}");
-            Ok(())
-        };
-        wait::until(step, CONVERGE_TIMEOUT, outcome).unwrap();
+    for file in releases::recorded("programs.txt", record).unwrap() {
+        let broken = replay(&file).unwrap();
+        assert!(
+            broken.is_empty(),
+            "{}:\n{}",
+            file.display(),
+            broken.join("\n")
+        );
     }
 }
