@@ -2,6 +2,7 @@
 
 mod faults;
 mod recovery;
+mod releases;
 mod restores;
 
 use swarm_testkit::lab::Plan;
