@@ -32,7 +32,7 @@ spec:
         - operator: Exists
       containers:
         - name: agent
-          image: localhost/swarm-agent:0.6.0
+          image: localhost/swarm-agent:0.7.0
           imagePullPolicy: IfNotPresent
           securityContext:
             privileged: true

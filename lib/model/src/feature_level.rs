@@ -29,12 +29,14 @@ use crate::{
 };
 
 /// The first release of each level, beginning with level 1. The last one is this release.
-const RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+const RELEASES: [&str; 7] = [
+    "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0",
+];
 
 /// The level of the first release, which reports none.
 pub const FIRST: FeatureLevel = FeatureLevel(1);
 /// The highest level that this release reads.
-pub const CURRENT: FeatureLevel = FeatureLevel(6);
+pub const CURRENT: FeatureLevel = FeatureLevel(7);
 const _: () = assert!(
     CURRENT.0 as usize == RELEASES.len(),
     "one row for each level"

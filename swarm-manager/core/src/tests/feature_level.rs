@@ -48,7 +48,7 @@ fn the_refusal_of_an_older_manager_names_the_version_it_needs() {
     assert_eq!(check_join(&world.store, from_wire(CURRENT.0 + 1)), Ok(()));
     let refused = check_join(&world.store, from_wire(0)).unwrap_err().message;
     assert!(
-        refused.contains("Install version 0.6.0 on this host"),
+        refused.contains("Install version 0.7.0 on this host"),
         "{refused}"
     );
 }

@@ -29,6 +29,7 @@ const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
     include_str!("../../../../tests/releases/0.3.0/raft/specs.json"),
     include_str!("../../../../tests/releases/0.4.0/raft/specs.json"),
     include_str!("../../../../tests/releases/0.5.0/raft/specs.json"),
+    include_str!("../../../../tests/releases/0.6.0/raft/specs.json"),
 ];
 
 /// Refuses a transaction that some member may not be able to read completely.
