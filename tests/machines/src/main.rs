@@ -35,12 +35,6 @@ struct Options {
     /// The package of the last release
     #[arg(long, env = "SWARM_PREVIOUS_DEB")]
     previous_deb: PathBuf,
-    /// The agent of release 0.2.0
-    #[arg(long, env = "SWARM_TARBALL_AGENT")]
-    tarball_agent: PathBuf,
-    /// The manager of release 0.2.0
-    #[arg(long, env = "SWARM_TARBALL_MANAGER")]
-    tarball_manager: PathBuf,
     /// Leave the machines running at the end; `cargo xtask demo --stop` removes them
     #[arg(long, env = "SWARM_MACHINES_KEEP", value_parser = FalseyValueParser::new())]
     keep: bool,

@@ -36,8 +36,6 @@ impl Run {
             &mut options.image,
             &mut options.deb,
             &mut options.previous_deb,
-            &mut options.tarball_agent,
-            &mut options.tarball_manager,
         ] {
             *path = fs::canonicalize(&path).with_context(|| path.display().to_string())?;
         }

@@ -180,8 +180,8 @@ impl Kind {
         matches!(self, Self::Gate | Self::FullHosts | Self::Netns)
     }
 
-    /// Whether it runs [`super::OLDEST_PEER`], the release before that.
-    pub(super) const fn has_oldest_peer(self) -> bool {
+    /// Whether it runs [`super::OLD_RELEASES`].
+    pub(super) const fn has_old_releases(self) -> bool {
         matches!(self, Self::FullHosts | Self::Netns)
     }
 

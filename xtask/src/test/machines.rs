@@ -11,8 +11,6 @@ use crate::{
     workspace,
 };
 
-/// The last release that had only a tarball, whose installation the package takes over.
-const TARBALL_RELEASE: &str = "0.2.0";
 /// (package, its binary)
 const TOOLS: [(&str, &str); 3] = [
     ("mmdebstrap", "mmdebstrap"),
@@ -26,7 +24,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         apt::ensure(package, program)?;
     }
     let image = phase("base image", base_image)?;
-    let (tarball, version) = (release::build(TARBALL_RELEASE)?, release::previous()?);
+    let version = release::previous()?;
     let mut previous = release::build(&version)?;
     let binaries = build::with_page(Compiler::Optimising, &[])?;
     previous.page.clone_from(&binaries.page); // a release's page is not kept
@@ -39,9 +37,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         process::command(workspace::target().join("debug/swarm-machines"))
             .env("SWARM_MACHINES_IMAGE", image)
             .env("SWARM_DEB", deb)
-            .env("SWARM_PREVIOUS_DEB", previous_deb)
-            .env("SWARM_TARBALL_AGENT", tarball.agent)
-            .env("SWARM_TARBALL_MANAGER", tarball.manager),
+            .env("SWARM_PREVIOUS_DEB", previous_deb),
     )
 }
 

@@ -31,10 +31,9 @@ use crate::{
 
 /// The size of the target directory after `gate`, and after `full`.
 const BUILD_GIB: (u64, u64) = (8, 20);
-/// The release that stands for a node without the features of 0.4.0.
-const OLDEST_PEER: &str = "0.3.0";
-/// The release that must fail the comparison with netfilter.
-const PREVIOUS_TABLE: &str = "0.5.0";
+/// Releases below the floor. Today's build must boot on their stopped swarms and refuse their
+/// running nodes. The last one must also fail the comparison with netfilter.
+const OLD_RELEASES: [&str; 2] = ["0.1.0", "0.5.0"];
 /// The seed of `full-properties`, if that is not to be a new one.
 const REPLAYED_SEED: &str = "SWARM_PROPERTY_SEED";
 
@@ -102,9 +101,11 @@ fn check_options(kinds: &[Kind], options: &Options) -> anyhow::Result<()> {
 /// First what fails within seconds, then the set-up.
 fn prepare(kinds: &[Kind]) -> anyhow::Result<()> {
     let needs: Vec<Need> = kinds.iter().flat_map(|it| it.needs()).copied().collect();
-    if kinds.iter().any(|kind| kind.has_oldest_peer()) {
+    if kinds.iter().any(|kind| kind.has_old_releases()) {
         machine::check(BUILD_GIB.1)?;
-        release::locate(OLDEST_PEER)?;
+        for version in OLD_RELEASES {
+            release::locate(version)?;
+        }
     } else if kinds == [Kind::Main] {
         machine::check(build::SIZE_GIB)?;
     } else if needs.contains(&Need::Lab) {
@@ -171,19 +172,14 @@ fn provide(kind: Kind, tests: &mut Command) -> anyhow::Result<()> {
         println!("{REPLAYED_SEED}={seed} repeats the cases of this run.");
         tests.env("PROPTEST_RNG_SEED", seed);
     }
-    let releases = [
-        (kind.has_upgrade(), release::previous()?, "SWARM_PREVIOUS"),
-        (kind.has_oldest_peer(), OLDEST_PEER.into(), "SWARM_OLDEST"),
-        (
-            kind.has_oldest_peer(),
-            PREVIOUS_TABLE.into(),
-            "SWARM_PREVIOUS_TABLE",
-        ),
-    ];
-    for (_, version, prefix) in releases.into_iter().filter(|it| it.0) {
-        let binaries = release::build(&version)?;
-        tests.env(format!("{prefix}_AGENT"), binaries.agent);
-        tests.env(format!("{prefix}_MANAGER"), binaries.manager);
+    if kind.has_upgrade() {
+        provide_release(&release::previous()?, "SWARM_PREVIOUS", tests)?;
+    }
+    if kind.has_old_releases() {
+        for version in OLD_RELEASES {
+            let prefix = format!("SWARM_TEST_{}", version.replace('.', "_"));
+            provide_release(version, &prefix, tests)?;
+        }
     }
     if !kind.has_binaries() {
         return Ok(());
@@ -199,5 +195,13 @@ fn provide(kind: Kind, tests: &mut Command) -> anyhow::Result<()> {
         phase("packages", || dist::for_tests(&binaries))?;
         tests.env("SWARM_PACKAGES", dist::of_tests());
     }
+    Ok(())
+}
+
+/// Builds a release, and names its binaries in two variables that begin with `prefix`.
+fn provide_release(version: &str, prefix: &str, tests: &mut Command) -> anyhow::Result<()> {
+    let binaries = release::build(version)?;
+    tests.env(format!("{prefix}_AGENT"), binaries.agent);
+    tests.env(format!("{prefix}_MANAGER"), binaries.manager);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The scenarios and their order. All but the upgrades and the import share two machines, to save
+//! The scenarios and their order. All but the upgrade and the import share two machines, to save
 //! boots.
 
 mod apparmor;
@@ -47,8 +47,6 @@ pub(crate) enum Scenario {
     Removal,
     /// From the last release's package under load, with one downgrade, on new machines
     Upgrade,
-    /// From the tarball of 0.2.0 to the package under load, on new machines
-    Tarball,
     /// From a swarm of Docker to ours and back, on new machines
     Import,
 }
@@ -60,7 +58,7 @@ impl Scenario {
     }
 
     const fn has_own_machines(self) -> bool {
-        matches!(self, Self::Upgrade | Self::Tarball | Self::Import)
+        matches!(self, Self::Upgrade | Self::Import)
     }
 
     fn is_selected(self, selected: &[Self]) -> bool {
@@ -113,9 +111,6 @@ impl State {
             Scenario::Upgrade => {
                 let create = || Swarm::create(run, 4, &[&run.options.previous_deb]);
                 upgrade::from_package(run, self.replace(run, create)?)
-            }
-            Scenario::Tarball => {
-                upgrade::from_tarball(run, self.replace(run, || upgrade::with_tarball(run))?)
             }
             Scenario::Import => import::run(run, self.replace(run, || Swarm::create(run, 6, &[]))?),
         }

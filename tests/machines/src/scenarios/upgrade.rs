@@ -1,36 +1,10 @@
-//! The package takes over a swarm under load: from the last release, and from the tarball of 0.2.0.
-
-use std::{fs, path::Path, process::Command};
-
-use swarm_testkit::netns;
+//! The package takes over a swarm of the last release under load.
 
 use super::{host, install};
 use crate::{load::Load, machine::Machine, report::Aborted, run::Run, swarm::Swarm};
 
-/// The git tree of the release.
-const SOURCE: &str = include_str!("../../../releases/0.2.0/source");
 /// An option that the operator has set before the upgrade.
 const OPTION: &str = "SWARM_IMAGE_KEEP_DAYS=30";
-/// The installation of 0.2.0, whose unit does not wait for the API.
-const INSTALL: &str = "install swarm-agent swarm-manager /usr/local/bin/
-    install -m 644 swarm-agent.service /etc/systemd/system/
-    systemctl daemon-reload
-    systemctl enable --now swarm-agent";
-
-/// Two machines with the files of the tarball.
-pub(super) fn with_tarball(run: &Run) -> anyhow::Result<Swarm> {
-    let mut git = Command::new("git");
-    git.args(["-C", env!("CARGO_MANIFEST_DIR"), "show"]);
-    git.arg(format!("{}:xtask/dist/swarm-agent.service", SOURCE.trim()));
-    let unit = run.lab.directory().join("swarm-agent.service");
-    fs::write(&unit, netns::run(&mut git)?)?;
-    let files: [&Path; 3] = [
-        &run.options.tarball_agent,
-        &run.options.tarball_manager,
-        &unit,
-    ];
-    Swarm::create(run, 8, &files)
-}
 
 /// Upgrades the worker, takes it back, and then upgrades both machines.
 pub(super) fn from_package(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
@@ -56,31 +30,6 @@ pub(super) fn from_package(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
         &[
             ("the package", &swarm.worker, &install::package),
             ("the last release", &swarm.worker, &previous),
-            ("the package", &swarm.manager, &install::package),
-            ("the package", &swarm.worker, &install::package),
-        ],
-    )
-}
-
-pub(super) fn from_tarball(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
-    let report = &run.report;
-    report.step("0.2.0 is installed as its tarball says", || {
-        let install = format!("echo {OPTION} >/etc/default/swarm-agent\n{INSTALL}");
-        swarm.both(|machine| machine.sh(&install))?;
-        run.until("the API", || {
-            swarm.both(|machine| machine.sh("swarm-manager info"))
-        })
-    })?;
-    install::form_swarm(run, swarm)?;
-    report.step("the manager's state belongs to nobody", || {
-        swarm
-            .manager
-            .prints("stat -c %U /var/lib/swarm/manager", "nobody")
-    })?;
-    under_load(
-        run,
-        swarm,
-        &[
             ("the package", &swarm.manager, &install::package),
             ("the package", &swarm.worker, &install::package),
         ],

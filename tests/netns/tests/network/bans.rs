@@ -257,27 +257,6 @@ fn fail2ban_bans_a_client_outside_a_swarm_and_a_ban_ends_without_an_agent() {
 }
 
 #[test]
-fn an_older_node_is_named_and_enforces_the_bans_after_its_upgrade() {
-    let plan = Plan::from_environment(2).unwrap();
-    let mut lab = Lab::start(&plan).unwrap();
-    lab.host_mut(2).install(&Plan::of_oldest_peer(2).unwrap());
-    let mut swarm = Swarm::on(lab).unwrap();
-    swarm.create_web(1).unwrap();
-    let (manager, client) = (swarm.manager(), swarm.lab.client_ip());
-    let add = format!("ban add {client}");
-    for words in [add.as_str(), "ban ls", "node inspect host2"] {
-        let said = run(manager, words);
-        assert!(said.contains("bans are not enforced on host2"), "{said}");
-    }
-    let old = swarm.lab.host_mut(2);
-    old.end_agent().unwrap();
-    old.install(&plan);
-    old.spawn_agent().unwrap();
-    until_banned(&swarm.lab, 2, swarm.lab.host(2).ip(), PUBLISHED);
-    assert!(!run(swarm.manager(), "ban ls").contains("WARNING"));
-}
-
-#[test]
 fn a_ban_without_a_quorum_applies_here_at_once_and_everywhere_afterwards() {
     let mut swarm = Swarm::up_with(2, 2).unwrap();
     let lab = &mut swarm.lab;

@@ -18,12 +18,7 @@ use swarm_abi::{
     layout::PIN_DIRECTORY,
     maps::{Traced, names},
 };
-use swarm_testkit::{
-    http,
-    lab::{Lab, Plan},
-    netns::run,
-    wait,
-};
+use swarm_testkit::{http, netns::run, wait};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task};
 
 use super::{Running, web};
@@ -209,35 +204,26 @@ fn tshark_reads_one_stream_from_all_nodes_with_the_tasks_that_start_meanwhile() 
 }
 
 #[test]
-fn a_node_that_is_too_old_or_down_is_named_and_takes_part_when_it_can() {
-    let present = Plan::from_environment(2).unwrap();
-    let mut lab = Lab::start(&present).unwrap();
-    lab.host_mut(2)
-        .install(&Plan::of_previous_release(2).unwrap());
-    let mut swarm = Swarm::on(lab).unwrap();
+fn a_node_that_is_down_is_named_and_takes_part_when_it_can() {
+    let mut swarm = Swarm::up(2).unwrap();
     let task = swarm.start("job", 2, "").unwrap();
+    swarm.lab.host_mut(2).end_agent().unwrap();
     let mut capture = Capture::start(
         &swarm,
         swarm.manager().swarm_command(),
         "capture job --port=9 --length=0",
     );
-    capture.running.until(&[
-        "node host2: its agent or the leader is too old",
-        "on 1 of 2 nodes",
-    ]);
-    assert_eq!(traced(&swarm, 1).wanted, 0, "this node has nothing to copy");
-    let host = swarm.lab.host_mut(2);
-    host.end_agent().unwrap();
     capture
         .running
-        .until(&["node host2: its agent is not connected"]);
-    host.install(&present);
-    host.spawn_agent().unwrap();
+        .until(&["node host2: its agent is not connected", "on 1 of 2 nodes"]);
+    assert_eq!(traced(&swarm, 1).wanted, 0, "this node has nothing to copy");
+
+    swarm.lab.host_mut(2).spawn_agent().unwrap();
     capture
         .running
         .until(&["capturing on node host2 from now on"]);
-    send(&swarm, &task, 9, "upgraded", 1);
-    capture.until_written("upgraded", 1);
+    send(&swarm, &task, 9, "returned", 1);
+    capture.until_written("returned", 1);
     capture.interrupt();
     assert_eq!(capture.tshark("frame", "frame.interface_name"), ["host2"]);
 }

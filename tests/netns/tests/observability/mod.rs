@@ -4,7 +4,6 @@ mod bundle;
 mod capture;
 mod guide;
 mod matrix;
-mod mixed_releases;
 mod network_test;
 mod reports;
 mod status;

@@ -3,10 +3,7 @@
 use std::{thread, time::Instant};
 
 use serde_json::json;
-use swarm_testkit::{
-    lab::{Lab, Plan},
-    plugin::Reply,
-};
+use swarm_testkit::plugin::Reply;
 
 use super::mock_plugin::{Fault, Mock, refuse};
 use super::*;
@@ -235,16 +232,4 @@ fn a_plugin_that_hangs_blocks_no_stop_no_listing_and_no_other_container() {
     });
     mock.restart();
     mock.until_has(0, 3);
-}
-
-#[test]
-fn a_leader_of_an_older_release_gets_no_service_with_a_volume_plugin() {
-    let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
-    lab.host_mut(1).install(&Plan::of_oldest_peer(2).unwrap());
-    let swarm = Swarm::with_managers(lab, 2).unwrap();
-    let image = swarm.lab.web_image();
-    let line = format!("service create -d {MOUNT},volume-driver=mock {image}");
-    let reason = "cannot be used yet: it needs version 0.4.0 on every manager";
-    assert_refused(swarm.lab.host(2), &line, reason);
-    assert_eq!(swarm.run("service ls -q").unwrap(), "");
 }

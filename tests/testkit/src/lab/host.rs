@@ -29,7 +29,7 @@ const SOCKET_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A command without the variables that configure tests, of which an agent would warn.
 fn without_runner_variables(program: &str) -> Command {
-    let words = "AGENT MANAGER OLDEST PACKAGES PREVIOUS PROPERTY TEST".split(' ');
+    let words = "AGENT MANAGER PACKAGES PREVIOUS PROPERTY TEST".split(' ');
     let mut command = Command::new(program);
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
         if words

@@ -81,17 +81,13 @@ impl Plan {
         Self::with_binaries(hosts, "SWARM_PREVIOUS_AGENT", "SWARM_PREVIOUS_MANAGER")
     }
 
-    /// The same with those of 0.3.0, which `SWARM_OLDEST_AGENT` and `SWARM_OLDEST_MANAGER` name: a
-    /// node that lacks the features of 0.4.0. Only the release tier has them.
-    pub fn of_oldest_peer(hosts: usize) -> anyhow::Result<Self> {
-        Self::with_binaries(hosts, "SWARM_OLDEST_AGENT", "SWARM_OLDEST_MANAGER")
-    }
-
-    /// The same with those of 0.5.0, whose flow table loses ordinary traffic. Only the release tier
-    /// has them.
-    pub fn of_previous_table(hosts: usize) -> anyhow::Result<Self> {
-        let agent = "SWARM_PREVIOUS_TABLE_AGENT";
-        Self::with_binaries(hosts, agent, "SWARM_PREVIOUS_TABLE_MANAGER")
+    /// The same with those of 0.1.0 or 0.5.0, which variables such as `SWARM_TEST_0_5_0_AGENT`
+    /// name. Only the release tier has them.
+    pub fn of_old_release(version: &str, hosts: usize) -> anyhow::Result<Self> {
+        let prefix = format!("SWARM_TEST_{}", version.replace('.', "_"));
+        let agent = format!("{prefix}_AGENT");
+        let manager = format!("{prefix}_MANAGER");
+        Self::with_binaries(hosts, &agent, &manager)
     }
 
     fn with_binaries(hosts: usize, agent: &str, manager: &str) -> anyhow::Result<Self> {

@@ -80,6 +80,7 @@ fn the_comparison_finds_the_lost_pushes_and_misdelivered_replies_of_0_5_0() {
         };
         has(PUSHES, Fault::Lost) && has(SLOW_UDP_REPLY, Fault::Misdelivered)
     };
-    let swarm = Swarm::on(small_hosts(&Plan::of_previous_table(2).unwrap())).unwrap();
+    let plan = Plan::of_old_release("0.5.0", 2).unwrap();
+    let swarm = Swarm::on(small_hosts(&plan)).unwrap();
     assert!(has_both(&compare(&swarm, Clients::Containers, has_both)));
 }
