@@ -22,7 +22,7 @@ services:
     configs:
       - source: nginx.conf
         target: /etc/nginx/nginx.conf
-    volumes: ["html:/var/www/html:${HTML_MODE}"]
+    volumes: ["html:/var/www/html"]
     networks: [default, edge]
     deploy:
       labels:

@@ -172,9 +172,9 @@ fn an_update_loses_no_datagram_beside_a_node_of_the_previous_release() {
             .install(&Plan::from_environment(2).unwrap());
         let swarm = Swarm::on(lab).unwrap();
         let (old, clients) = start(&swarm, "");
-        ask_all(&clients, &[&old]);
+        let sources = ask_all(&clients, &[&old]);
         let new = update(&swarm);
-        ask_all(&clients, &[&old, &new]);
+        assert_eq!(ask_all(&clients, &[&old]), sources);
         drop(old);
         ask_all(&clients, &[&new]);
     }

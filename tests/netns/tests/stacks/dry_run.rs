@@ -176,7 +176,7 @@ fn a_refusal_and_an_update(swarm: &Swarm) {
 }
 
 #[test]
-fn an_older_server_deploys_nothing_for_a_dry_run_and_a_stack_without_one() {
+fn a_server_of_the_previous_release_plans_a_stack_for_a_dry_run_and_deploys_it_without_one() {
     let swarm = Swarm::on(Lab::start(&Plan::of_previous_release(1).unwrap()).unwrap()).unwrap();
     let file = swarm.lab.directory().join("idle.yml");
     fs::write(
@@ -195,11 +195,8 @@ fn an_older_server_deploys_nothing_for_a_dry_run_and_a_stack_without_one() {
             .arg(&file)
             .arg("st"))
     };
-    let refused = format!("{:#}", deploy("--dry-run").unwrap_err());
-    assert!(
-        refused.contains("--dry-run needs version 0.6.0"),
-        "{refused}"
-    );
+    let plan = deploy("--dry-run").unwrap();
+    assert!(plan.contains("create st_idle"), "{plan}");
     assert_eq!(swarm.run("service ls -q").unwrap(), "");
     assert!(
         deploy("--detach")

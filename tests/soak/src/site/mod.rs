@@ -121,7 +121,7 @@ impl Site {
         })
     }
 
-    /// Upgrades one host after the other, and turns on what is new.
+    /// Upgrades one host after the other, and then adds the tools and off-site backups.
     fn upgrade(&mut self, plan: &Plan) -> anyhow::Result<()> {
         self.settle(None)?;
         for number in HOSTS {
@@ -145,7 +145,7 @@ impl Site {
         }
         let lab = &self.swarm.lab;
         let deploy = || stacks::TOOLS.deploy(lab, lab.host(1), 1);
-        wait::until("the new feature level", START_TIMEOUT, deploy)?;
+        wait::until("the tools", START_TIMEOUT, deploy)?;
         let file = self.store.file.to_string_lossy();
         let label = "--label=swarm.backup.schedule=*/5 * * * *";
         lab.host(1)

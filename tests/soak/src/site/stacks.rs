@@ -33,15 +33,13 @@ pub(super) const FIRST: [Stack; 5] = [
 pub(super) const TOOLS: Stack = stack("tools", &["tools_api", "tools_wiki"]);
 
 impl Stack {
-    /// Deploys through a manager. Release 0 is for the previous release of the product, under which
-    /// a volume has one writer.
+    /// Deploys through a manager. `release` numbers the deployments of the site.
     pub(super) fn deploy(self, lab: &Lab, through: &Host, release: u32) -> anyhow::Result<()> {
         let socket = lab.host(1).read_only_socket().display().to_string();
         let mut client = through.swarm_command();
         client.current_dir(FILES).envs([
             ("RELEASE", release.to_string()),
             ("TAG", (1 + release % 2).to_string()),
-            ("HTML_MODE", if release == 0 { "ro" } else { "rw" }.into()),
             ("SOCKET", socket.replace("host1", "{{.Node.Hostname}}")),
             ("WEB_IMAGE", lab.web_image()),
         ]);

@@ -131,7 +131,7 @@ fn idle_and_new_connections_outlive_an_upgrade_and_each_change_of_the_capacity()
     });
     check(&mut idle);
 
-    // The previous release makes a table of its own, and probes find the forwarded connections.
+    // The previous release adopts the table.
     let worker = swarm.lab.host_mut(2);
     worker.kill_agent().unwrap();
     worker.install(&Plan::of_previous_release(1).unwrap());
@@ -139,7 +139,7 @@ fn idle_and_new_connections_outlive_an_upgrade_and_each_change_of_the_capacity()
     let verify = || worker.datapath(&["verify"]);
     wait::until("the rollback", CONVERGE_TIMEOUT, verify).unwrap();
     check(&mut open_on_each());
-    check(&mut idle[..30]);
+    check(&mut idle);
 }
 
 #[test]
