@@ -99,6 +99,8 @@ kinds! {
         AwaitedAfterRestore,
         /// The node was a manager of the backup that the swarm was restored from.
         ReplacedByRestore,
+        /// The node is alive, and its agent gets no session because its release is below the floor.
+        ReleaseTooOld,
         /// An eBPF map of the node is nearly full.
         MapFull,
         /// The node's flow table is nearly full.
