@@ -7,7 +7,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | messages | `requests`, `assignments`, `agent_call`, `author`, `ca`, `import`, `local_images`, `rollout`, `volumes` |
-//! | rules of specs | `constraint`, `devices`, `drivers`, `feature_level`, `health_check`, `labels`, `local_networks`, `logs`, `spec_templates` |
+//! | rules of specs | `constraint`, `devices`, `drivers`, `feature_level`, `floor`, `health_check`, `labels`, `local_networks`, `logs`, `spec_templates` |
 //! | helpers | `backoff`, `backup_store`, `bans`, `error`, `image_reference`, `limits`, `matrix`, `network_options`, `spelling`, `standalone`, `sub_interface` |
 //! | replicated state | `store`, `types`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
@@ -35,6 +35,7 @@ pub mod error;
 pub mod feature_level;
 #[cfg(test)]
 mod fixtures;
+pub mod floor;
 pub mod hash;
 pub mod health_check;
 pub mod host_routes;
