@@ -38,6 +38,7 @@ impl Agent {
         let hello = Hello {
             description: NodeDescription {
                 hostname: "worker".to_owned(),
+                feature_level: swarm_model::feature_level::CURRENT,
                 ..NodeDescription::default()
             },
             data_path_addr: None,
@@ -285,7 +286,10 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
     assert_eq!(over.code, Code::PermissionDenied);
     let channel = tls::any_manager(host.addr.to_string(), &identity).unwrap();
     let hello = Hello {
-        description: NodeDescription::default(),
+        description: NodeDescription {
+            feature_level: swarm_model::feature_level::CURRENT,
+            ..NodeDescription::default()
+        },
         data_path_addr: None,
         resume: None,
     };

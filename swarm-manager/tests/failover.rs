@@ -157,7 +157,10 @@ async fn many_reports_of_an_agent_need_few_writes() {
     let identity = host.join_as(&control, Role::Worker).await;
     let channel = tls::any_manager(host.addr.to_string(), &identity).unwrap();
     let hello = Hello {
-        description: NodeDescription::default(),
+        description: NodeDescription {
+            feature_level: swarm_model::feature_level::CURRENT,
+            ..NodeDescription::default()
+        },
         data_path_addr: None,
         resume: None,
     };

@@ -100,6 +100,7 @@ impl Life {
         NodeDescription {
             hostname: "host".to_owned(),
             tls: self.identity.facts(),
+            feature_level: swarm_model::feature_level::CURRENT,
             ..NodeDescription::default()
         }
     }

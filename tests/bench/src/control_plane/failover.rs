@@ -134,7 +134,10 @@ async fn opened(addr: &str, node: &std::sync::Arc<Identity>) -> anyhow::Result<(
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let hello = Hello {
-            description: NodeDescription::default(),
+            description: NodeDescription {
+                feature_level: swarm_model::feature_level::CURRENT,
+                ..NodeDescription::default()
+            },
             data_path_addr: None,
             resume: None,
         };

@@ -38,6 +38,7 @@ pub(super) async fn boot(cluster: &Arc<Cluster>, of: HostId, lasts: Duration) ->
             session: SessionId("clone".into()),
             description: NodeDescription {
                 boot_id: "clone".into(),
+                feature_level: swarm_model::feature_level::CURRENT,
                 ..NodeDescription::default()
             },
             addr,
