@@ -3,7 +3,7 @@
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often
 //! than every 500 ms. A node is down after five missed heartbeats: 2.5 s with Docker's default
-//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are five
+//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are six
 //! exceptions:
 //!
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and
@@ -15,7 +15,10 @@
 //!   previous leader. Its agent opens a session elsewhere, and has twice the usual time for it.
 //!   This does not apply to a node whose own manager is silent, too: its host is gone.
 //! - After a restore, a worker has [`REJOIN_GRACE`] for its first session.
+//! - A node whose release is too old for a session is alive while it asks for one ([`too_old`]).
 //! - Time in which the leader did not listen does not count ([`ActiveClock`]).
+
+mod too_old;
 
 use alloc::{
     borrow::ToOwned as _,
@@ -29,6 +32,7 @@ use core::{net::IpAddr, time::Duration};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     error::{Code, ControlError},
+    floor,
     id::{NodeId, TaskId},
     requests::REJOIN_GRACE,
     store::{Draft, Store},
@@ -159,6 +163,7 @@ struct Session {
     /// See [`Contact::heard`].
     heard: Duration,
     claims: Claims,
+    refusal: Option<too_old::Refusal>,
 }
 
 impl Sessions {
@@ -238,6 +243,11 @@ impl Sessions {
         let mut next: Option<Duration> = None;
         let mut changed: Vec<Node> = Vec::new();
         for node in draft.nodes() {
+            if let Some(refusal) = self.refusal(&node.id, at) {
+                changed.extend(refusal.record(node, now));
+                next = next.or(Some(CHECK_INTERVAL));
+                continue;
+            }
             if node.status.state == NodeState::Down {
                 continue;
             }
@@ -261,7 +271,7 @@ impl Sessions {
                 changed.push(moved(node, NodeState::Down, message, now));
                 continue;
             }
-            let known = node.status.state != NodeState::Unknown;
+            let known = node.status.state != NodeState::Unknown && !floor::is_refused(node);
             let is_new_to_us = !self.took_over && self.predecessor.is_none();
             if is_new_to_us && session.id.is_none() && known {
                 changed.push(moved(node, NodeState::Unknown, LEADERSHIP_CHANGED, now));
@@ -286,6 +296,8 @@ impl Sessions {
         let known_since = if self.took_over { at } else { self.began };
         let grace = if node.is_awaited() {
             times.grace.max(REJOIN_GRACE)
+        } else if floor::is_refused(node) {
+            too_old::grace(times)
         } else {
             times.grace
         };
@@ -350,7 +362,7 @@ pub(super) fn registered(
 }
 
 impl Leader {
-    /// Decides whether a machine may register for a node's session.
+    /// Decides whether a machine may register for a node's session, after [`Self::check_release`].
     pub fn admit(
         &mut self,
         store: &Store,
@@ -433,6 +445,7 @@ impl Leader {
         if let Some(entry) = self.sessions.nodes.get_mut(node) {
             if entry.id.is_none() {
                 entry.heard = at;
+                too_old::note_start(entry, store, node, at);
             }
             let since = *entry.starting_since.get_or_insert(at);
             let counted = at.min(since.saturating_add(MAX_STARTUP));

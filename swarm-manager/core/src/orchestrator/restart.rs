@@ -16,6 +16,7 @@ use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
+    floor,
     id::NodeId,
     labels::node_wait,
     limits::MAX_TASK_HISTORY,
@@ -334,7 +335,10 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
             created_at
         };
         let is_about_to_stop = old.spec_version < task.spec_version && old.is_wanted();
+        // A refused agent never learns that the task is to stop.
+        let runs_on = context.node(&old.node).is_some_and(floor::is_refused);
         if is_about_to_stop
+            || runs_on
             || !plan.has_passed(from, pause + OLD_TASK_TIMEOUT, context.now)
             || (old.node == task.node && !fits_beside(context.draft, context.placements, task))
         {

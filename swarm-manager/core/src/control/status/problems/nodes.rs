@@ -7,6 +7,7 @@ use alloc::{
 };
 
 use swarm_model::{
+    floor,
     requests::{Problem, ProblemKind},
     store::Store,
     time::Timestamp,
@@ -54,6 +55,14 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
             is_error: node.spec.availability != Availability::Drain,
             ..away("the node is down")
         }]),
+        NodeState::Disconnected if floor::is_refused(node) => {
+            let problem = away("its release is too old, so it is refused").severe();
+            let remedy = format!(
+                "swarm-manager node ps {}   # these stay as they are until its upgrade",
+                problem.name
+            );
+            Vec::from([problem.then(remedy)])
+        }
         NodeState::Unknown | NodeState::Disconnected if now.since(status.since) >= GRACE => {
             Vec::from([away("the node is not connected")])
         }
