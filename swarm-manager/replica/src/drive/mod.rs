@@ -76,6 +76,11 @@ impl<P: Platform> Drive<P> {
                 P::Types::sleep(RETRY_PAUSE).await;
                 continue;
             }
+            if let Err(error) = self.raft.raise_to_floor().await {
+                tracing::warn!(%error, "cannot raise the feature level to the floor; retrying");
+                P::Types::sleep(RETRY_PAUSE).await;
+                continue;
+            }
             self.leads.send_replace(true);
             let raft = self.raft.clone();
             tokio::select! {
@@ -223,7 +228,9 @@ impl<P: Platform> Drive<P> {
             Event::Starting(node) => leader.starting(&store.read(), &node, uptime),
             Event::Register(new) => {
                 let machine = Machine::new(&new.description, new.data_path_addr);
-                match leader.admit(&store.read(), &new.node, machine, uptime) {
+                let store = store.read();
+                let checked = leader.check_release(&store, &new.node, &new.description, uptime);
+                match checked.and_then(|()| leader.admit(&store, &new.node, machine, uptime)) {
                     Ok(()) => reports.register(*new),
                     refused => drop(new.reply.send(refused)),
                 }

@@ -15,26 +15,23 @@ use serde::{Serialize, de::DeserializeOwned};
 use swarm_model::{
     error::{Code, ControlError},
     feature_level,
+    floor::FLOOR,
     store::{Change, Object, Store, Transaction},
     types::FeatureLevel,
 };
 
 use crate::types::{decode, encode};
 
-/// The known fields of the specifications, one entry per feature level below the current one,
-/// starting with level 1.
-const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
-    include_str!("../../../../tests/releases/0.1.0/raft/specs.json"),
-    include_str!("../../../../tests/releases/0.2.0/raft/specs.json"),
-    include_str!("../../../../tests/releases/0.3.0/raft/specs.json"),
-    include_str!("../../../../tests/releases/0.4.0/raft/specs.json"),
-    include_str!("../../../../tests/releases/0.5.0/raft/specs.json"),
-    include_str!("../../../../tests/releases/0.6.0/raft/specs.json"),
-];
+/// The known fields of the specifications, one entry for each feature level from the floor up to
+/// the one before the current one.
+const KNOWN: [&str; (feature_level::CURRENT.0 - FLOOR.0) as usize] = [include_str!(
+    "../../../../tests/releases/0.6.0/raft/specs.json"
+)];
 
 /// Refuses a transaction that some member may not be able to read completely.
 pub fn check(store: &Store, transaction: &Transaction) -> Result<(), ControlError> {
-    let level = feature_level::of(store);
+    // A lower level rises before anything is written.
+    let level = feature_level::of(store).max(FLOOR);
     if level >= feature_level::CURRENT {
         return Ok(());
     }
@@ -53,7 +50,7 @@ pub fn check(store: &Store, transaction: &Transaction) -> Result<(), ControlErro
 }
 
 fn known(level: FeatureLevel) -> io::Result<BTreeMap<String, Value>> {
-    let position = level.0.saturating_sub(1) as usize;
+    let position = level.0.saturating_sub(FLOOR.0) as usize;
     let text = KNOWN.get(position).copied().unwrap_or("{}");
     Ok(serde_json::from_str(text)?)
 }
@@ -75,13 +72,11 @@ fn lost<T>(spec: &T, known: Option<&Value>) -> io::Result<Option<String>>
 where
     T: Serialize + DeserializeOwned + PartialEq,
 {
-    let mut written: Value = decode(&encode(spec)?)?;
-    strip_left_out(&mut written);
-    let spec: T = decode(&encode(&written)?)?;
+    let written: Value = decode(&encode(spec)?)?;
     let mut stripped = written.clone();
     strip_unknown(&mut stripped, known.unwrap_or(&Value::Null));
     let read: Option<T> = decode(&encode(&stripped)?).ok();
-    if read.as_ref() == Some(&spec) {
+    if read.as_ref() == Some(spec) {
         return Ok(None);
     }
     let field = match read {
@@ -89,21 +84,6 @@ where
         None => unknown_variant(&written, &stripped),
     };
     Ok(Some(field.unwrap_or_else(|| "this".to_owned())))
-}
-
-/// Removes the flags that say that the user gave no value, and a service's notation. Only `service
-/// inspect` uses them, so an earlier release may lose them.
-fn strip_left_out(value: &mut Value) {
-    if let Value::Map(fields) = value {
-        let is_flag = |name: &Value| {
-            name.as_text()
-                .is_some_and(|name| name.ends_with("_left_out") || name == "notation")
-        };
-        fields.retain(|(name, _)| !is_flag(name));
-        for (_, value) in fields {
-            strip_left_out(value);
-        }
-    }
 }
 
 /// Removes every name that is not known.
@@ -189,7 +169,7 @@ fn differing(one: &Value, other: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_model::types::{Mount, MountKind, RestartPolicy, ServiceSpec, UpdateConfig};
+    use swarm_model::types::{Mount, MountKind, ServiceSpec};
     use swarm_samples::samples;
 
     use super::*;
@@ -200,8 +180,8 @@ mod tests {
 
     /// The fields that a release knows may have any value.
     #[test]
-    fn fields_that_the_first_release_knows_are_never_refused() {
-        let known = known(feature_level::FIRST).unwrap();
+    fn fields_that_the_release_of_the_floor_knows_are_never_refused() {
+        let known = known(FLOOR).unwrap();
         for mut spec in samples::<ServiceSpec>().unwrap() {
             let mut value: Value = decode(&encode(&spec).unwrap()).unwrap();
             strip_unknown(&mut value, &known["service"]);
@@ -215,32 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_without_all_its_values_is_not_refused() {
-        let mut spec = ServiceSpec::replicated("web", "nginx", 3);
-        spec.task.restart = Some(RestartPolicy {
-            delay_left_out: true,
-            ..RestartPolicy::default()
-        });
-        spec.update = Some(UpdateConfig {
-            monitor_left_out: true,
-            ..UpdateConfig::default()
-        });
-        spec.notation = vec![String::from("-placement")];
-        let known = known(feature_level::FIRST).unwrap();
-        assert_eq!(lost(&spec, known.get("service")).unwrap(), None);
-    }
-
-    #[test]
     fn a_field_that_an_earlier_release_would_lose_is_named() {
         let mut spec = ServiceSpec::replicated("web", "nginx", 3);
         spec.task.container.mounts = vec![Mount {
             kind: MountKind::default(),
             ..Mount::default()
         }];
-        let all: Value = known(feature_level::FIRST)
-            .unwrap()
-            .remove("service")
-            .unwrap();
+        let all: Value = known(FLOOR).unwrap().remove("service").unwrap();
         assert_eq!(lost(&spec, Some(&all)).unwrap(), None);
         // `image` has a value and would be lost. `hostname` has its default and may be unknown.
         for (field, expected) in [("image", Some("image".to_owned())), ("hostname", None)] {

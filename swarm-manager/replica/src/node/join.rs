@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use swarm_manager_core::control;
 use swarm_model::{
     error::{Code, ControlError},
-    feature_level,
+    feature_level, floor,
     id::{NodeId, Random},
     store::Store,
     types::{FeatureLevel, ManagerStatus, Role},
@@ -39,6 +39,7 @@ impl<P: Platform> RaftNode<P> {
     ) -> Result<RaftId, ControlError> {
         self.linearize().await?;
         self.check_wanted(node)?;
+        floor::check(&format!("the manager at {addr}"), reads)?;
         feature_level::check_join(&self.store().read(), reads)?;
         if raft_id == 0 {
             return Ok(new_raft_id(&mut self.platform().random()));

@@ -35,7 +35,7 @@ use crate::{
     admission::{Admission, Message},
     backoff::ElectionBackoff,
     messages::AppendReply,
-    node::errors::{moving, refused, timed_out, unreadable},
+    node::errors::{moving, timed_out, unreadable},
     platform::{Platform, Raft, SnapshotOf},
     store::SharedStore,
     timing::{
@@ -43,7 +43,7 @@ use crate::{
         MAX_LEASE_MS, METRICS_PAUSE, NON_MEMBER_SILENCE, QUORUM_CHECK, QUORUM_SILENCE,
         REMOVAL_SYNC_TTL, WRITE_TIMEOUT,
     },
-    types::{Command, Member, Membership, RaftId, Vote},
+    types::{Member, Membership, RaftId, Vote},
 };
 
 /// The configuration of openraft.
@@ -394,14 +394,9 @@ impl<P: Platform> RaftNode<P> {
         }
         // The leadership transfer has not begun to wait for this write, so the next leader gets it.
         let _writing = self.writing.try_read().map_err(|_handing_over| moving())?;
+        self.raise_to_floor().await?;
         compatibility::check(&self.store.read(), &transaction)?;
-        self.check_lease()?;
-        let write = self.raft.client_write(Command::new(transaction));
-        match P::Types::timeout(WRITE_TIMEOUT, write).await {
-            Ok(Ok(written)) => written.data.map(|()| Some(written.log_id.index)),
-            Ok(Err(error)) => Err(refused(&error)),
-            Err(_elapsed) => Err(timed_out()),
-        }
+        self.append(transaction).await.map(Some)
     }
 
     /// Returns once this store contains everything that was committed before the call. Works only

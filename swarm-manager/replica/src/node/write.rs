@@ -1,12 +1,22 @@
 //! The write path of a request on the leader: decide, then commit.
 
+use openraft::type_config::TypeConfigExt as _;
 use swarm_model::{
     error::{Code, ControlError},
+    floor,
     store::{Store, Transaction},
     time::Timestamp,
 };
 
-use crate::{node::RaftNode, platform::Platform};
+use crate::{
+    node::{
+        RaftNode,
+        errors::{refused, timed_out},
+    },
+    platform::Platform,
+    timing::WRITE_TIMEOUT,
+    types::Command,
+};
 
 /// How often a request is decided again because other writes changed the same objects.
 const ATTEMPTS: u32 = 4;
@@ -55,5 +65,32 @@ pub async fn write<P: Platform, T: Send>(
         }
         raft.linearize().await?;
         decided = decide_now();
+    }
+}
+
+impl<P: Platform> RaftNode<P> {
+    /// Raises the level of an older release's state to the floor. This precedes every other write,
+    /// because none of them respects a lower level.
+    pub(crate) async fn raise_to_floor(&self) -> Result<(), ControlError> {
+        let raise = || floor::raise(&self.store().read(), self.now());
+        let Some(raised) = raise() else {
+            return Ok(());
+        };
+        match self.append(raised).await {
+            // Another write may have raised the level first.
+            Err(error) if raise().is_some() => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Commits a transaction that every member can read, and returns the index of its entry.
+    pub(super) async fn append(&self, transaction: Transaction) -> Result<u64, ControlError> {
+        self.check_lease()?;
+        let write = self.raft.client_write(Command::new(transaction));
+        match P::Types::timeout(WRITE_TIMEOUT, write).await {
+            Ok(Ok(written)) => written.data.map(|()| written.log_id.index),
+            Ok(Err(error)) => Err(refused(&error)),
+            Err(_elapsed) => Err(timed_out()),
+        }
     }
 }

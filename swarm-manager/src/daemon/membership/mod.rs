@@ -13,6 +13,7 @@ use swarm_model::{
     author,
     error::{Code, ControlError},
     feature_level,
+    floor::TooOld,
     id::NodeId,
     store::{Change, Object, Transaction},
     types::{Cluster, RemovedNodes, Role},
@@ -158,7 +159,7 @@ impl Manager {
         let raft_id = running.raft.this().raft_id;
         match request_raft_id(remote_addrs, &running.identity, advertise_addr).await {
             Ok((_remote, reply)) => {
-                reply.member == Some(raft_id) || running.raft.voters().contains_key(&raft_id)
+                reply.member == raft_id || running.raft.voters().contains_key(&raft_id)
             }
             Err(error) => is_unknown(&error) || running.raft.voters().contains_key(&raft_id),
         }
@@ -193,7 +194,7 @@ impl Manager {
         let credentials = self.credentials(&NodeKeys::default()).map_err(refused)?;
         let identity = self.identity(&credentials).map_err(refused)?;
         let (mut remote, reply) = request_raft_id(remote_addrs, &identity, advertise_addr).await?;
-        let is_listed = |running: &Arc<Running>| reply.lists(running.raft.this().raft_id);
+        let is_listed = |running: &Arc<Running>| reply.member == running.raft.this().raft_id;
         let running = if let Some(running) = self.running().ok().filter(is_listed) {
             running
         } else {
@@ -422,15 +423,8 @@ struct JoinResponse {
     raft_id: RaftId,
     /// Removed nodes, whose messages must be refused.
     removed: RemovedNodes,
-    /// The number under which this node is a member already, or 0. A leader of 0.4.0 does not say.
-    member: Option<RaftId>,
-}
-
-impl JoinResponse {
-    /// Whether the cluster may count on the manager with this number.
-    fn lists(&self, raft_id: RaftId) -> bool {
-        self.member.is_none_or(|member| member == raft_id)
-    }
+    /// The number under which this node is a member already, or 0.
+    member: RaftId,
 }
 
 /// Asks the managers one after the other until one of them assigns a Raft ID.
@@ -467,9 +461,10 @@ async fn call_join(
     };
     let reply = call_remote(remote.join(request)).await?;
     let removed = RemovedNodes::from_wire(reply.removed.unwrap_or_default());
+    let too_old = || TooOld::of_unknown_release("the leader");
     Ok(JoinResponse {
         raft_id: reply.raft_id,
-        member: reply.member,
+        member: reply.member.ok_or_else(too_old)?,
         removed: removed.map_err(refused)?,
     })
 }

@@ -30,11 +30,9 @@ async fn leader_of(addr: &str, identity: &Arc<Identity>) -> Result<Option<RaftId
 pub(super) async fn check_no_quorum(running: &Running) -> Result<(), ControlError> {
     let mut others = running.raft.voters();
     others.remove(&running.raft.this().raft_id);
-    let has_leader = async |member: &Member| match leader_of(&member.addr, &running.identity).await
-    {
-        Ok(leader) => leader.is_some(),
-        // A manager of 0.4.0 cannot be asked.
-        Err(error) => error.code == Code::Unimplemented && running.raft.live_leader().is_some(),
+    let has_leader = async |member: &Member| {
+        let reply = leader_of(&member.addr, &running.identity).await;
+        matches!(reply, Ok(Some(_leader)))
     };
     let replies = join_all(others.values().map(has_leader)).await;
     let Some((member, _)) = others

@@ -2,8 +2,7 @@
 //! costs both sides headers, tasks and three TCP segments instead of one.
 //!
 //! The stream only saves time. Until it is open, and when it fails, an append is a call of its own,
-//! whose error is the one that counts. Raft allows a message to arrive twice. A manager of release
-//! 0.1.0 never opens the stream.
+//! whose error is the one that counts. Raft allows a message to arrive twice.
 
 use futures::FutureExt as _;
 use swarm_proto::wire::{RaftMessage, raft_client::RaftClient};

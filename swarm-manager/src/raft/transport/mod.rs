@@ -3,6 +3,7 @@
 //! again.
 
 mod append_stream;
+mod release_check;
 pub(crate) mod removed_nodes;
 pub(crate) mod rivals;
 
@@ -38,11 +39,14 @@ use swarm_proto::{
 };
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Response, Status, transport::Channel};
 
 use super::{
     storage::snapshot::{SnapshotData, chunks, header},
-    transport::{append_stream::AppendStream, removed_nodes::RemovalSync, rivals::Rivals},
+    transport::{
+        append_stream::AppendStream, release_check::ReleaseCheck, removed_nodes::RemovalSync,
+        rivals::Rivals,
+    },
     types::{Member, RaftId, TypeConfig, Vote, decode, encode},
 };
 
@@ -101,6 +105,7 @@ impl Transport {
                 control: link(),
                 bulk: link(),
                 bandwidth: Mutex::default(),
+                release: ReleaseCheck::default(),
             });
             peers.insert(target, Arc::clone(&peer));
             peer
@@ -116,10 +121,7 @@ impl Ping for Transport {
         };
         let reply = client.get_leader(wire::Empty {}).await;
         peer.control.replied();
-        // Releases before 0.5.0 lack the call, and say so just as fast.
-        reply
-            .err()
-            .is_none_or(|status| status.code() == Code::Unimplemented)
+        reply.is_ok()
     }
 }
 
@@ -146,6 +148,7 @@ struct Peer {
     bulk: Link,
     /// It outlives openraft's connections, which end at every error.
     bandwidth: Mutex<Bandwidth>,
+    release: ReleaseCheck,
 }
 
 impl Peer {
@@ -259,6 +262,32 @@ impl Connection {
         }
     }
 
+    /// Sends a request without entries.
+    async fn heartbeat(
+        &self,
+        rpc: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendReply, RPCError<TypeConfig>> {
+        let limit = LEASE + self.all.slack();
+        let send = |mut client: RaftClient<Channel>, message| async move {
+            client.append_entries(message).await
+        };
+        self.call(&self.peer.control, rpc, limit, send).await
+    }
+
+    /// Fails unless the member has passed the [`ReleaseCheck`], if need be by a heartbeat.
+    async fn check_release(&self, vote: Vote) -> Result<(), RPCError<TypeConfig>> {
+        if self.peer.release.has_passed() {
+            return Ok(());
+        }
+        let probe = AppendEntriesRequest {
+            vote,
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        self.heartbeat(&probe).await.map(drop)
+    }
+
     /// Sends a request and waits for the reply, at most for `limit`.
     async fn call<Q, A, F>(
         &self,
@@ -286,9 +315,10 @@ impl Connection {
             self.catch_up().await;
             self.check_wanted()?; // the removal may have become known during the call
             let reply = reply.into_inner();
+            let reads = feature_level::from_wire(reply.feature_level);
+            self.peer.release.note_reply(&self.peer.member, reads)?;
             let sync = Duration::from_millis(reply.sync_ms.into());
             self.all.store.set_sync_time(self.target, sync);
-            let reads = feature_level::from_wire(reply.feature_level);
             io::Result::Ok((decode::<A>(&reply.body)?, reads))
         };
         let exchanged = match tokio::time::timeout(limit, exchange).await {
@@ -335,13 +365,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             return Err(unreachable(&io::Error::other("paused without a majority")));
         }
         if rpc.entries.is_empty() {
-            let (link, limit) = (&self.peer.control, LEASE + self.all.slack());
-            let send = |mut client: RaftClient<Channel>, message| async move {
-                client.append_entries(message).await
-            };
-            let reply = self.call(link, &rpc, limit, send).await?;
-            return AppendReply::into_result(reply, &rpc);
+            return self.heartbeat(&rpc).await?.into_result(&rpc);
         }
+        self.check_release(rpc.vote).await?;
+
         let latency = self.all.store.latency(self.target);
         let (batch, began) = (self.peer.bandwidth().fit(&mut rpc, latency), Instant::now());
         let mut stream = std::mem::take(&mut self.stream);
@@ -414,6 +441,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption, // its time limit is meant for small messages
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.check_release(vote).await?;
+
         let send = async {
             self.check_wanted()?;
             let mut client = self.peer.bulk.client(self.all.slack())?;

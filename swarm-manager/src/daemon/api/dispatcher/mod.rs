@@ -13,9 +13,9 @@ use swarm_manager_core::leader::SessionId;
 use swarm_manager_replica::drive::{Event, Registration};
 use swarm_model::{
     assignments::{AttachRequest, Resume},
-    error::Reason,
-    feature_level,
-    id::Random as _,
+    error::{Code, ControlError, Reason},
+    floor,
+    id::{NodeId, Random as _},
 };
 use swarm_proto::{
     Wire,
@@ -29,7 +29,10 @@ use tonic::{Request, Response, Status, Streaming};
 use self::session::{Session, heartbeat_times};
 pub(crate) use self::{duplicates::Duplicates, rounds::Rounds};
 use super::{caller, malformed, network_plugins, refuse};
-use crate::{clock::SystemRandom, daemon::Manager};
+use crate::{
+    clock::SystemRandom,
+    daemon::{Manager, Running},
+};
 
 /// Number of messages that may wait for a slow agent.
 const QUEUE: usize = 64;
@@ -94,6 +97,7 @@ impl Dispatcher for DispatcherApi {
         let container = request.container.clone();
         // A request that changes nothing is not committed, so a deposed leader could grant it.
         running.raft.linearize().await.map_err(refuse)?;
+        check_not_refused(&running, &node).map_err(refuse)?;
         let attached = network_plugins::attach(&running, node.clone(), request).await;
         attached.map_err(refuse)?;
         let (attached, index) = {
@@ -124,9 +128,6 @@ impl Dispatcher for DispatcherApi {
         // agent has already.
         running.raft.linearize().await.map_err(refuse)?;
         let session = new_session();
-        // An agent of the first release ends its session when it gets a message that it does not
-        // know.
-        let acks_heartbeats = hello.description.feature_level > feature_level::FIRST;
         running
             .drive
             .register(|reply| Registration {
@@ -151,11 +152,20 @@ impl Dispatcher for DispatcherApi {
             node_id: node,
             session_id: session.0,
             heartbeat_interval: heartbeat_times(&running).interval,
-            acks_heartbeats,
+            acks_heartbeats: true,
         };
         let session = Session::new(running, &welcome, hello.resume, sender);
         tokio::spawn(session.run(welcome, incoming, admission));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+}
+
+/// Repeats the refusal of a node whose release is too old for a session.
+fn check_not_refused(running: &Running, node: &NodeId) -> Result<(), ControlError> {
+    let store = running.raft.store().read();
+    match store.node(node).filter(|node| floor::is_refused(node)) {
+        Some(node) => Err(ControlError::new(Code::Unavailable, &node.status.message)),
+        None => Ok(()),
     }
 }
 

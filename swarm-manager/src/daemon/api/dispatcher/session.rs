@@ -85,7 +85,6 @@ pub(super) struct Session {
     /// The last heartbeat, until the leader's loop has counted it. The loop may have to wait for
     /// the disk.
     heartbeat: Option<JoinHandle<bool>>,
-    acks_heartbeats: bool,
     sent: Sent,
 }
 
@@ -110,7 +109,6 @@ impl Session {
             id: SessionId(welcome.session_id.clone()),
             sender,
             heartbeat: None,
-            acks_heartbeats: welcome.acks_heartbeats,
             sent: Sent {
                 cursor: Cursor::new(resume),
                 heartbeat: welcome.heartbeat_interval,
@@ -279,7 +277,7 @@ impl Session {
                 .await?;
             self.sent.heartbeat = heartbeat;
         }
-        if self.acks_heartbeats && self.sent.reconnect_window != Some(window) {
+        if self.sent.reconnect_window != Some(window) {
             let message = wire::manager_message::Kind::ReconnectWindowNs(window.to_wire());
             self.send(message).await?;
             self.sent.reconnect_window = Some(window);
@@ -342,13 +340,12 @@ impl Session {
     /// Acknowledges a heartbeat at once, so that the agent does not take a leader with a slow disk
     /// for lost.
     async fn ack_heartbeat(&mut self) -> Result<(), End> {
-        if self.acks_heartbeats {
-            let ack = wire::HeartbeatAck {
-                now_ns: Some(crate::clock::now().0),
-            };
-            self.send(wire::manager_message::Kind::HeartbeatAck(ack))
-                .await?;
-        }
+        let ack = wire::HeartbeatAck {
+            now_ns: Some(crate::clock::now().0),
+        };
+        self.send(wire::manager_message::Kind::HeartbeatAck(ack))
+            .await?;
+
         if self.heartbeat.is_none() {
             let (drive, node) = (self.running.drive.clone(), self.node.clone());
             let session = self.id.clone();
