@@ -2,6 +2,7 @@
 //! the parts of a delta, so that the agent receives only complete ones.
 
 use std::{
+    collections::VecDeque,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -12,7 +13,7 @@ use prost::Message as _;
 use swarm_model::{
     assignments::{Assignment, AttachRequest, Delta, Resume},
     error::{Code, ControlError},
-    feature_level,
+    floor::TooOld,
     id::{NodeId, TaskId},
     limits::{shorten, shorten_conditions},
     time::Timestamp,
@@ -32,7 +33,7 @@ use crate::{
     convert::{from_list, list},
     status,
     tls::{Identity, first_manager},
-    wire,
+    wire::{self, manager_message::Kind},
 };
 
 /// Maximal number of the agent's messages that wait for the connection.
@@ -65,7 +66,8 @@ pub struct Welcome {
     /// The interval at which the agent must send heartbeats. After five missed ones the node's
     /// state becomes "down".
     pub heartbeat_interval: Duration,
-    /// Whether the leader acknowledges heartbeats. Earlier releases do not.
+    /// Whether the leader acknowledges heartbeats, as every one above the floor does. Agents of
+    /// 0.6.0 rely on the flag.
     pub acks_heartbeats: bool,
 }
 
@@ -194,12 +196,7 @@ impl DispatcherClient {
     /// Sets the attachable networks of one of this node's standalone containers.
     pub async fn attach(&self, request: &AttachRequest) -> Result<AttachedContainer, ControlError> {
         let mut rpc = self.inner.clone();
-        match within(CALL_TIMEOUT + ATTACH_WAIT, rpc.attach(request.to_wire())).await {
-            Err(old) if old.code == Code::Unimplemented => {
-                Err(feature_level::attachments_not_yet())
-            }
-            reply => read(reply?),
-        }
+        read(within(CALL_TIMEOUT + ATTACH_WAIT, rpc.attach(request.to_wire())).await?)
     }
 
     /// Opens a session: sends the hello and waits for the welcome.
@@ -222,11 +219,16 @@ impl DispatcherClient {
                 )
             })?
             .map_err(|refusal| status::from_status(&refusal))?;
-        let Some(wire::manager_message::Kind::Welcome(welcome)) = first.and_then(|m| m.kind) else {
+        let Some(Kind::Welcome(welcome)) = first.and_then(|m| m.kind) else {
             return Err(unreadable(&ConvertError::Missing.within("welcome")));
         };
+        if !welcome.acks_heartbeats {
+            return Err(old_leader());
+        }
+
         let receiver = SessionReceiver {
             incoming,
+            held: VecDeque::new(),
             parts: Delta::default(),
             digest: None,
             leader_clock: None,
@@ -234,6 +236,15 @@ impl DispatcherClient {
         };
         Ok((read(welcome)?, sender, receiver))
     }
+}
+
+fn old_leader() -> ControlError {
+    TooOld::of_unknown_release("the leader").into()
+}
+
+/// The end of a session whose manager has closed it without a reason.
+pub fn closed() -> ControlError {
+    ControlError::new(Code::Unavailable, "the manager closed the session")
 }
 
 /// Sends the agent's messages. Cheap to clone. The session ends when all clones have been dropped.
@@ -270,6 +281,8 @@ pub type AssignmentFilter = fn(&mut wire::AssignmentsPart);
 #[derive(Debug)]
 pub struct SessionReceiver {
     incoming: Streaming<wire::ManagerMessage>,
+    /// The messages that [`Self::check_leader`] has read ahead.
+    held: VecDeque<wire::ManagerMessage>,
     /// The parts of a delta that is not complete yet.
     parts: Delta,
     digest: Option<u64>,
@@ -295,14 +308,39 @@ impl SessionReceiver {
         self.leader_clock
     }
 
+    /// Fails if the leader's release is below the floor. Such a leader does not say so, but its
+    /// acknowledgement of a heartbeat lacks its clock. The caller must send heartbeats meanwhile.
+    /// All messages are kept for [`next`](Self::next).
+    pub async fn check_leader(&mut self) -> Result<(), ControlError> {
+        loop {
+            let message = self.receive().await?.ok_or_else(closed)?;
+            let has_clock = if let Some(Kind::HeartbeatAck(ack)) = &message.kind {
+                Some(ack.now_ns.is_some())
+            } else {
+                None
+            };
+            self.held.push_back(message);
+
+            match has_clock {
+                Some(true) => return Ok(()),
+                Some(false) => return Err(old_leader()),
+                None => {}
+            }
+        }
+    }
+
+    async fn receive(&mut self) -> Result<Option<wire::ManagerMessage>, ControlError> {
+        let received = self.incoming.message().await;
+        received.map_err(|refusal| status::from_status(&refusal))
+    }
+
     /// The next event. `None` when the manager has closed the session. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<ManagerEvent>, ControlError> {
         loop {
-            let message = self
-                .incoming
-                .message()
-                .await
-                .map_err(|refusal| status::from_status(&refusal))?;
+            let message = match self.held.pop_front() {
+                Some(held) => Some(held),
+                None => self.receive().await?,
+            };
             let Some(message) = message else {
                 return Ok(None);
             };
@@ -316,7 +354,6 @@ impl SessionReceiver {
         &mut self,
         message: wire::ManagerMessage,
     ) -> Result<Option<ManagerEvent>, ConvertError> {
-        use wire::manager_message::Kind;
         let Some(kind) = message.kind else {
             return Ok(None); // a later release added this kind of message
         };
@@ -419,7 +456,7 @@ pub fn split_delta(delta: Delta<Bytes>, digest: Option<u64>) -> Vec<wire::Manage
     parts
         .into_iter()
         .map(|part| wire::ManagerMessage {
-            kind: Some(wire::manager_message::Kind::Assignments(part)),
+            kind: Some(Kind::Assignments(part)),
         })
         .collect()
 }
@@ -492,7 +529,7 @@ mod tests {
         );
         assert_eq!(messages.len(), 5);
         for message in messages {
-            let Some(wire::manager_message::Kind::Assignments(part)) = message.kind else {
+            let Some(Kind::Assignments(part)) = message.kind else {
                 panic!("only assignments are sent");
             };
             seen.push(collect_part(&mut parts, part).unwrap());

@@ -22,8 +22,6 @@ pub(super) struct Heartbeats(watch::Sender<State>);
 
 #[derive(Clone, Copy, Debug)]
 struct State {
-    /// Whether the manager acknowledges heartbeats at all.
-    acks: bool,
     period: Duration,
     /// When the last heartbeat was sent.
     sent: Option<Instant>,
@@ -36,9 +34,7 @@ struct State {
 impl State {
     fn send(&mut self, now: Instant) {
         self.sent = Some(now);
-        if self.acks {
-            self.unacked.get_or_insert(now);
-        }
+        self.unacked.get_or_insert(now);
     }
 
     /// When the next heartbeat is due; `None` means at once.
@@ -54,11 +50,9 @@ impl State {
 }
 
 impl Heartbeats {
-    /// The heartbeats of a session that begins. `acks` says whether the manager acknowledges
-    /// heartbeats at all.
-    pub(super) fn new(period: Duration, acks: bool) -> Self {
+    /// The heartbeats of a session that begins.
+    pub(super) fn new(period: Duration) -> Self {
         Self(watch::Sender::new(State {
-            acks,
             period: period.max(MIN_PERIOD),
             sent: None,
             unacked: None,
@@ -130,9 +124,8 @@ mod tests {
 
     const PERIOD: Duration = Duration::from_millis(500);
 
-    fn state(acks: bool) -> (State, Instant) {
+    fn state() -> (State, Instant) {
         let state = State {
-            acks,
             period: PERIOD,
             sent: None,
             unacked: None,
@@ -143,7 +136,7 @@ mod tests {
 
     #[test]
     fn heartbeats_come_at_once_and_after_each_period() {
-        let (mut state, now) = state(true);
+        let (mut state, now) = state();
         assert_eq!(state.next(), None);
         state.send(now);
         assert_eq!(state.next(), Some(now + PERIOD));
@@ -151,7 +144,7 @@ mod tests {
 
     #[test]
     fn the_timeout_starts_with_the_first_unacknowledged_heartbeat() {
-        let (mut state, now) = state(true);
+        let (mut state, now) = state();
         assert_eq!(state.times_out_at(), None);
         state.send(now);
         state.send(now + PERIOD);
@@ -160,18 +153,9 @@ mod tests {
         assert_eq!(state.times_out_at(), None);
     }
 
-    /// Managers of earlier releases send no acknowledgements. The connection's own probes have to
-    /// do.
-    #[test]
-    fn a_manager_that_never_acknowledges_does_not_time_out() {
-        let (mut state, now) = state(false);
-        state.send(now);
-        assert_eq!(state.times_out_at(), None);
-    }
-
     #[tokio::test]
     async fn an_acknowledgement_ends_a_timeout() {
-        let heartbeats = Heartbeats::new(Duration::ZERO, true);
+        let heartbeats = Heartbeats::new(Duration::ZERO);
         for _ in 0..3 {
             heartbeats.beat().await;
         }

@@ -21,7 +21,8 @@ use swarm_model::{
 use swarm_proto::{
     client::{
         AgentEvent, DispatcherClient, Hello, ManagerEvent, SessionReceiver, SessionSender, Trust,
-        Welcome, session::AssignmentFilter,
+        Welcome,
+        session::{AssignmentFilter, closed},
     },
     tls::Identity,
 };
@@ -32,11 +33,16 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-pub use self::startup::announce_start;
+pub use self::startup::{announce_start, announce_start_once};
 use self::{heartbeat::Heartbeats, inbox::Inbox, outbox::Outbox, reconnect::Attempts};
 
 /// How long a manager may take to receive the goodbye of a node that leaves.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause after a session that has ended with a refusal, as one with a leader below the floor
+/// does. Each attempt keeps that leader from replacing the node's tasks, if the pause is shorter
+/// than its grace period of at least 2.5 s.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether the cluster does not know this node any more.
 fn is_removal(error: &ControlError) -> bool {
@@ -188,7 +194,7 @@ impl Session {
             };
             let (manager, welcome) = (next.manager, &next.welcome);
             last = Some(manager);
-            let heartbeats = Heartbeats::new(welcome.heartbeat_interval, welcome.acks_heartbeats);
+            let heartbeats = Heartbeats::new(welcome.heartbeat_interval);
             match Box::pin(self.serve(next, &heartbeats, &inbox)).await {
                 End::Moved(other) => opened = Some(*other),
                 // A manager closes the session when it has received the goodbye. After any other
@@ -199,7 +205,12 @@ impl Session {
                     self.record_failure(manager, &error);
                     attempts = self.attempts();
                     let delay = attempts.delay(heartbeats.spare(), fastrand::f64());
-                    sleep(attempts.pause(0.0) + delay).await;
+                    let pause = if error.code == Code::FailedPrecondition {
+                        REFUSAL_PAUSE
+                    } else {
+                        attempts.pause(0.0)
+                    };
+                    sleep(pause + delay).await;
                 }
             }
         }
@@ -323,25 +334,36 @@ impl Session {
             manager,
             welcome,
             sender,
-            receiver,
+            mut receiver,
         } = opened;
-        info!(%manager, session = welcome.session_id, "session opened");
+        let (reports, outbox) = Outbox::new();
+        let receive = async {
+            if let Err(error) = receiver.check_leader().await {
+                return error;
+            }
+            info!(%manager, session = welcome.session_id, "session opened");
+            self.note_opened(manager);
+
+            // Before the first delta, or the worker would acknowledge that to the last session.
+            if self.worker.send(WorkerCommand::Connected(reports)).is_err() {
+                return closed();
+            }
+            self.receive(receiver, heartbeats, inbox).await
+        };
+        tokio::select! {
+            error = self.send(&sender, outbox, heartbeats) => End::Over(error),
+            error = receive => End::Over(error),
+            other = self.fail_over(manager, heartbeats, inbox) => End::Moved(Box::new(other)),
+        }
+    }
+
+    fn note_opened(&self, manager: SocketAddr) {
         self.prefer(manager);
         self.sessions.send_modify(|sessions| {
             sessions.opened += 1;
             sessions.open = true;
             sessions.last_error.clear();
         });
-        // Before the first delta, or the worker would acknowledge that to the last session.
-        let (reports, outbox) = Outbox::new();
-        if self.worker.send(WorkerCommand::Connected(reports)).is_err() {
-            return End::Over(closed());
-        }
-        tokio::select! {
-            error = self.send(&sender, outbox, heartbeats) => End::Over(error),
-            error = self.receive(receiver, heartbeats, inbox) => End::Over(error),
-            other = self.fail_over(manager, heartbeats, inbox) => End::Moved(Box::new(other)),
-        }
     }
 
     /// Opens another session once the manager stops acknowledging heartbeats. The present one
@@ -525,10 +547,6 @@ enum End {
     Over(ControlError),
     /// Another session replaces it.
     Moved(Box<Opened>),
-}
-
-fn closed() -> ControlError {
-    ControlError::new(Code::Unavailable, "the manager closed the session")
 }
 
 #[cfg(test)]

@@ -17,20 +17,36 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn announce_start(mut managers: Vec<SocketAddr>, identity: Arc<Identity>) {
     while !managers.is_empty() {
         sleep(PAUSE).await;
-        let announce = async {
-            DispatcherClient::connect(&managers, &identity)
-                .await?
-                .1
-                .starting()
-                .await
-        };
-        let announced = timeout(TIMEOUT, announce).await;
-        if !matches!(announced, Ok(Ok(()))) {
-            debug!(
-                ?announced,
-                "cannot report to the managers that this agent is starting"
-            );
+        if !announce(&managers, &identity).await {
             managers.rotate_left(1);
         }
     }
+}
+
+/// Sends one such report, through the first manager that takes it.
+pub async fn announce_start_once(mut managers: Vec<SocketAddr>, identity: &Arc<Identity>) {
+    for _ in 0..managers.len() {
+        if announce(&managers, identity).await {
+            return;
+        }
+        managers.rotate_left(1);
+    }
+}
+
+/// Returns whether the leader has got the report.
+async fn announce(managers: &[SocketAddr], identity: &Arc<Identity>) -> bool {
+    let report = async {
+        let (_manager, client) = DispatcherClient::connect(managers, identity).await?;
+        client.starting().await
+    };
+    let announced = timeout(TIMEOUT, report).await;
+
+    let has_arrived = matches!(announced, Ok(Ok(())));
+    if !has_arrived {
+        debug!(
+            ?announced,
+            "cannot report to the managers that this agent is starting"
+        );
+    }
+    has_arrived
 }

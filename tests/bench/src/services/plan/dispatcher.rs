@@ -19,7 +19,8 @@ use tokio::{net::TcpListener, time::Instant};
 use tokio_rustls::TlsAcceptor;
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
-const HEARTBEAT_NS: u64 = 5_000_000_000;
+/// An hour, so that a session has only its first heartbeat.
+const HEARTBEAT_NS: u64 = 3_600_000_000_000;
 
 type Outgoing = Result<wire::ManagerMessage, Status>;
 
@@ -92,11 +93,17 @@ impl Dispatcher for Opened {
         };
         let welcome = wire::Welcome {
             heartbeat_interval_ns: HEARTBEAT_NS,
+            acks_heartbeats: true,
             ..wire::Welcome::default()
         };
-        let kind = Some(manager_message::Kind::Welcome(welcome));
+        // An agent takes no assignments before a heartbeat is acknowledged.
+        let ack = wire::HeartbeatAck {
+            now_ns: Some(swarm_proto::now().0),
+        };
         let (outgoing, stream) = mpsc::unbounded();
-        let is_welcomed = (outgoing.unbounded_send(Ok(wire::ManagerMessage { kind }))).is_ok();
+        let send = |kind| outgoing.unbounded_send(Ok(wire::ManagerMessage { kind: Some(kind) }));
+        let is_welcomed = send(manager_message::Kind::Welcome(welcome)).is_ok()
+            && send(manager_message::Kind::HeartbeatAck(ack)).is_ok();
         let session = Session {
             hostname: hello.description.unwrap_or_default().hostname,
             incoming,
