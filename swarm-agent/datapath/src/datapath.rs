@@ -23,7 +23,6 @@ use crate::{
         conditions, half_open,
         keepalive::{self, Keepalive},
         migration::{Migration, capacity, staging},
-        vip_clients,
     },
     error::{DataPathError, StoreError},
     host::{
@@ -103,8 +102,6 @@ pub struct DataPath {
     reconciler: Reconciler,
     /// Whether the links carry this agent's programs.
     active: bool,
-    /// Whether the map `vip_clients` is as old as the conntrack entries that it stands for.
-    has_vip_clients: bool,
     reserved: Reserved,
     /// For each interface whose driver has refused the XDP program, a warning for the operator.
     xdp_warnings: BTreeMap<u32, String>,
@@ -129,16 +126,15 @@ impl DataPath {
             AttachMode::Tcx => true,
             AttachMode::Clsact => false,
         };
+        bpffs::check_pins(&config.bpffs)?;
         neighbours::raise_limits();
         bpffs::ensure(&config.bpffs)?;
-        bpffs::refuse_first_release(&config.bpffs)?;
         for layout in bpffs::LAYOUTS {
             bpffs::create(&config.bpffs.join(layout))?;
         }
         let record = config.reserved_ports.clone();
         let reserved = snat_ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
         let links = Links::open(&config.bpffs, tcx)?;
-        let has_vip_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
         let table = capacity::choose(&config.bpffs, config.conntrack_max)?;
         config.programs.flows = table.layout;
         let programs = Programs::load(&config.bpffs, &config.programs, config.has_xdp())?;
@@ -152,7 +148,6 @@ impl DataPath {
             maps,
             reconciler: Reconciler::default(),
             active: false,
-            has_vip_clients,
             reserved,
             xdp_warnings: BTreeMap::new(),
             lro_warnings: Vec::new(),
@@ -522,10 +517,6 @@ impl DataPath {
         let bpffs = &self.config.bpffs.clone();
         let tasks = self.task_interfaces()?;
         let migration = Migration::begin(bpffs, &mut self.maps, self.config.expiry())?;
-        if !self.has_vip_clients {
-            vip_clients::restore(&mut self.maps)?;
-            self.has_vip_clients = true;
-        }
         self.replace_programs(tasks)?;
         migration.map_or(Ok(()), |it| it.finish(&self.maps))?;
         staging::commit(bpffs)?;

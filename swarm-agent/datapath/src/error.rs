@@ -50,10 +50,8 @@ pub enum DataPathError {
     #[error("no data path is pinned below {}: the agent of this version has not run", path.display())]
     NotPinned { path: PathBuf },
     /// The pinned data path is too old to be taken over.
-    #[error(
-        "cannot upgrade the running data path of release 0.1.0: install 0.2.0, 0.3.0 and 0.4.0 in turn, or reboot this host. Its stored state stays readable"
-    )]
-    FirstRelease,
+    #[error(transparent)]
+    TooOld(#[from] swarm_model::floor::TooOld),
     /// The embedded object cannot be parsed.
     #[error("the eBPF object is damaged: {0}")]
     Parse(#[from] ParseError),

@@ -37,6 +37,7 @@ mod trial;
 
 pub use swarm_agent_core::datapath::DesiredMaps;
 
+pub use bpf::bpffs::check_pins;
 pub use datapath::{DataPath, DataPathConfig};
 pub use error::{DataPathError, StoreError};
 pub use host::feature_probe::{Probe, probe};

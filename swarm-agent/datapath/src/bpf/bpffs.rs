@@ -3,14 +3,16 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use aya::maps::MapInfo;
+use aya::maps::{MapInfo, MapType};
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{BPF_FS_MAGIC, statfs};
+use swarm_abi::conntrack::table::FlowLayout;
 use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_abi::maps::names;
+use swarm_model::floor::TooOld;
 
 use crate::bpf::syscall;
 use crate::error::DataPathError;
@@ -87,14 +89,32 @@ pub(crate) fn is_conntrack(map: &str) -> bool {
         || [names::EVICTIONS, names::HINTS, names::VIP_CLIENTS].contains(&map)
 }
 
-/// Fails if the programs of release 0.1.0 run here. Only that release pinned a map `conntrack`,
-/// whose entries today's programs cannot take over.
-pub(crate) fn refuse_first_release(directory: &Path) -> Result<(), DataPathError> {
-    let mut maps = layouts(directory)?.into_iter();
-    if maps.any(|layout| directory.join(layout).join("conntrack").exists()) {
-        return Err(DataPathError::FirstRelease);
+/// Fails if the data path that is pinned in a directory is of a release below the floor, whose flows
+/// today's programs cannot take over. Changes nothing.
+pub fn check_pins(directory: &Path) -> Result<(), DataPathError> {
+    if !directory.exists() {
+        return Ok(());
+    }
+    let mut layouts = layouts(directory)?.into_iter();
+    if layouts.any(|layout| is_below_floor(&directory.join(layout))) {
+        return Err(TooOld::of_unknown_release("the data path of this host").into());
     }
     Ok(())
+}
+
+/// Whether the directory of a layout has the flows of 0.1.0 (one map), of 0.2.0 to 0.4.0 (hash
+/// maps), or of 0.5.0 (a table with other shares).
+fn is_below_floor(layout: &Path) -> bool {
+    let has_one_map = layout.join("conntrack").exists();
+
+    let map_type = MapInfo::from_pin(layout.join(names::NAT_FLOWS)).and_then(|map| map.map_type());
+    let has_hash_maps = map_type.is_ok_and(|map_type| map_type != MapType::Array);
+
+    let table = open_map_of::<FlowLayout>(&layout.join(names::FLOW_LAYOUT))
+        .and_then(|map| syscall::lookup::<_, FlowLayout>(map.as_fd(), &0_u32));
+    let has_other_shares = matches!(table, Ok(Some(table)) if table.former_sets != 0);
+
+    has_one_map || has_hash_maps || has_other_shares
 }
 
 /// Whether `path` is on a BPF file system.

@@ -12,7 +12,6 @@ use crate::maps::pressure::MapPressure;
 /// For how long a refusal is reported, so that an alert notices a burst.
 const REPORTED: Duration = Duration::from_mins(5);
 
-/// A manager of 0.5.0 knows a full map by the first words of this text.
 const TABLE_FULL: &str = "the data path's map flows is full: raise --conntrack-max";
 const NO_PORT: &str = "outbound connections to one address and port have used up the SNAT ports: `swarm-manager drops` names them. Reuse connections, or spread the tasks over more nodes";
 

@@ -7,4 +7,3 @@ pub(crate) mod half_open;
 pub(crate) mod keepalive;
 pub(crate) mod migration;
 pub(crate) mod usage;
-pub(crate) mod vip_clients;

@@ -47,27 +47,19 @@ impl FlowTable {
 
     /// The table that is pinned below a host's directory.
     pub fn pinned(bpffs: &Path) -> io::Result<Self> {
-        let table = Self::at(|name| bpffs::pin_of(bpffs, name))?;
-        if table.layout.sets == 0 {
-            return Err(io::ErrorKind::NotFound.into());
-        }
-        Ok(table)
+        Self::at(|name| bpffs::pin_of(bpffs, name))
     }
 
-    /// The table with these pins. One of release 0.5.0 supports only [`OpenTable::for_all`].
+    /// The table with these pins.
     pub(crate) fn at(pin: impl Fn(&str) -> PathBuf) -> io::Result<Self> {
         let layout = bpffs::open_map_of::<FlowLayout>(&pin(names::FLOW_LAYOUT))?;
         let layout = syscall::lookup(layout.as_fd(), &0_u32)?;
-        let layout = layout.filter(|layout| *layout != FlowLayout::default());
+        let layout = layout.filter(|layout: &FlowLayout| layout.sets != 0);
         Ok(Self::new(
             bpffs::open_map_of::<Flow>(&pin(names::FLOW_RECORDS))?,
             bpffs::open_map_of::<FlowSet>(&pin(names::FLOW_SETS))?,
             layout.ok_or(io::ErrorKind::NotFound)?,
         ))
-    }
-
-    fn forward_sets(&self) -> u32 {
-        self.layout.sets.max(self.layout.former_sets)
     }
 
     fn sets_of_kind(&self, kind: Kind) -> Range<u32> {
@@ -80,7 +72,7 @@ impl FlowTable {
     }
 
     pub fn open(&self) -> io::Result<OpenTable<'_>> {
-        let sets = table::elements(self.layout.sets).max(self.layout.former_sets);
+        let sets = table::elements(self.layout.sets);
         let len = sets as usize * size_of::<FlowSet>();
         let ways = Mapping::new(self.sets.as_fd(), 0, len)?;
         Ok(OpenTable { table: self, ways })
@@ -151,7 +143,7 @@ impl OpenTable<'_> {
 
     /// Visits the flows of all kinds and states, so one that is established meanwhile is not missed.
     pub(crate) fn for_all(&self, mut visit: impl FnMut(&Flow) -> io::Result<()>) -> io::Result<()> {
-        let all = 0..self.table.forward_sets();
+        let all = 0..self.table.layout.sets;
         self.walk(all, Way::is_current, |flow| visit(flow).map(|()| false))
             .map(drop)
     }
@@ -179,7 +171,7 @@ impl OpenTable<'_> {
     ) -> io::Result<usize> {
         let (mut slots, mut removed) = (self.slots(sets, &selects).peekable(), 0);
         while let Some(first) = slots.peek().map(|slot| *slot as usize / WINDOW * WINDOW) {
-            let len = WINDOW.min(self.table.forward_sets() as usize * WAYS - first);
+            let len = WINDOW.min(self.table.layout.sets as usize * WAYS - first);
             let (records, size) = (self.table.records.as_fd(), size_of::<Flow>());
             let mut window = Mapping::new(records, first * size, len * size)?;
             while let Some(slot) = slots.next_if(|slot| (*slot as usize) < first + len) {
@@ -228,12 +220,10 @@ impl OpenTable<'_> {
 
     /// Has the programs look for replies at spill ports if those of a former table did.
     pub(crate) fn inherit_spill_ports(&self, former: &OpenTable<'_>) {
-        let [sets, former_sets] = [self.table.layout.sets, former.table.layout.sets];
-        if former_sets != 0 {
-            let has_spilled = former.word(table::spill_position(former_sets)).load(SeqCst);
-            self.word(table::spill_position(sets))
-                .fetch_or(has_spilled, SeqCst);
-        }
+        let spill_position = |open: &OpenTable<'_>| table::spill_position(open.table.layout.sets);
+        let has_spilled = former.word(spill_position(former)).load(SeqCst);
+        self.word(spill_position(self))
+            .fetch_or(has_spilled, SeqCst);
     }
 
     /// The slot, the way and the record of the flow with a forward key.

@@ -1,4 +1,4 @@
-//! Flows move to a table of another capacity or release. The tests write them in the programs' place.
+//! Flows move to a table of another capacity. The tests write them in the programs' place.
 
 use std::fs;
 use std::ops::Range;
@@ -145,49 +145,44 @@ fn a_resize_keeps_every_flow_also_if_it_is_interrupted_or_too_small() {
 fn an_upgrade_leaves_the_former_table_and_filters_alone_until_the_first_plan() {
     on_a_fresh_host("former", |host| {
         let veth = host.task(3).interfaces.remove(0);
-        let start = || {
-            let mut datapath = DataPath::open(sized(host, 1_024)).unwrap();
+        let start = |capacity| {
+            let mut datapath = DataPath::open(sized(host, capacity)).unwrap();
             datapath.attach_task_interface(veth.host_ifindex).unwrap();
             datapath
         };
-        drop(start());
-        // Release 0.5.0 had connections beyond a quota, and flows that closed long ago.
-        let unconfirmed = |port| Flow {
-            flags: Flow::TRANSLATED,
-            ..connection(port)
-        };
-        let closed = Flow {
+        drop(start(1_024));
+        let closed_long_ago = Flow {
             state: FLOW_RST,
             seen_s: 0,
-            ..unconfirmed(999)
+            flags: Flow::TRANSLATED,
+            ..connection(999)
         };
-        insert(&pinned(host), (0..100).map(unconfirmed).chain([closed]));
+        insert(
+            &pinned(host),
+            (0..100).map(connection).chain([closed_long_ago]),
+        );
         let layout = pinned(host).layout();
-        let layout = FlowLayout {
-            former_sets: layout.sets,
-            sets: 0,
-            ..layout
-        };
-        array::<FlowLayout>(host, names::FLOW_LAYOUT)
-            .set(0, layout, 0)
-            .unwrap();
+
+        // The next agent has other maps and another capacity.
         let pins = host.config.bpffs.join(PIN_DIRECTORY);
         fs::rename(&pins, pins.with_file_name("v0123456789abcdef")).unwrap();
         let before = filters(&veth.host_ifname);
 
         // A copy that an interrupted agent has made may be outdated.
-        drop(start());
+        drop(start(2_048));
         insert(&pinned(host), [connection(500)]);
-        let mut last = start();
+        let mut last = start(2_048);
         assert_eq!(filters(&veth.host_ifname), before);
         assert_eq!(
-            array(host, names::FLOW_LAYOUT).get(&0, 0).ok(),
+            array::<FlowLayout>(host, names::FLOW_LAYOUT)
+                .get(&0, 0)
+                .ok(),
             Some(layout)
         );
 
         last.apply(&plan(&[(3, veth.host_ifindex)])).unwrap();
         assert_ne!(filters(&veth.host_ifname), before);
-        check(host, 1_024, 0..100);
+        check(host, 2_048, 0..100);
         last.destroy().unwrap();
     });
 }

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::host::{Host, VNI, flows, on_a_fresh_host, plan, programs_on};
-use aya::maps::{Array, HashMap, Map, MapData, MapInfo};
+use aya::maps::{Array, HashMap, MapData, MapInfo};
 use aya::programs::{SchedClassifier, TcAttachType};
 use swarm_abi::Addr;
-use swarm_abi::flow::FlowEntry;
+use swarm_abi::conntrack::table::{FlowLayout, Kind};
 use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
-use swarm_abi::maps::{FlowKey, FlowValue, VipClient, names, vip_client};
+use swarm_abi::maps::{FLOW_CONTINUED, Flow, FlowKey, FlowValue, names};
 use swarm_abi::verdict::Verdict;
 use swarm_agent_datapath::maps::kernel::KernelMaps;
-use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, IngressHook};
+use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, FlowTable, IngressHook};
 
 #[test]
 fn a_restart_keeps_the_maps_and_replaces_the_programs_only_for_another_configuration() {
@@ -91,15 +91,38 @@ fn a_restart_keeps_the_maps_and_replaces_the_programs_only_for_another_configura
 }
 
 #[test]
-fn the_data_path_of_the_first_release_is_refused_by_name_and_keeps_running() {
-    on_a_fresh_host("first-release", |host| {
+fn the_data_path_of_a_release_below_the_floor_is_refused_and_keeps_running() {
+    on_a_fresh_host("floor", |host| {
         drop(DataPath::open(host.config.clone()).unwrap());
-        let former = host.config.bpffs.join("v0000000000000001");
-        std::fs::create_dir_all(former.join("conntrack")).unwrap();
         let before = programs_on("under0");
-        let refusal = DataPath::open(host.config.clone()).unwrap_err().to_string();
-        assert!(refusal.contains("release 0.1.0"), "{refusal}");
-        assert_eq!((programs_on("under0"), former.exists()), (before, true));
+        let former = host.config.bpffs.join("f0000000000000001");
+        std::fs::create_dir(&former).unwrap();
+        let check_refused = |name: &str| {
+            let refusal = DataPath::open(host.config.clone()).unwrap_err().to_string();
+            assert!(refusal.contains("upgrade it to 0.6.0 first"), "{refusal}");
+            assert_eq!(programs_on("under0"), before);
+            std::fs::remove_file(former.join(name)).unwrap();
+        };
+
+        // The flows of 0.1.0, and those of 0.2.0 to 0.4.0.
+        for name in ["conntrack", names::NAT_FLOWS] {
+            let flows: HashMap<MapData, FlowKey, FlowValue> = HashMap::create(8, 0).unwrap();
+            flows.pin(former.join(name)).unwrap();
+            check_refused(name);
+        }
+
+        // The table of 0.5.0.
+        let mut table: Array<MapData, FlowLayout> = Array::create(1, 0).unwrap();
+        let layout = FlowLayout {
+            former_sets: 8,
+            ..FlowLayout::default()
+        };
+        table.set(0, layout, 0).unwrap();
+        table.pin(former.join(names::FLOW_LAYOUT)).unwrap();
+        check_refused(names::FLOW_LAYOUT);
+
+        let datapath = DataPath::open(host.config.clone()).unwrap();
+        datapath.destroy().unwrap();
     });
 }
 
@@ -145,8 +168,8 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
         drop(old);
         let before = (programs_on("under0"), programs_on(&ifname));
         let idle_s = [10, 200];
-        for map in names::ESTABLISHED {
-            insert_datagram_flows(host, map, &idle_s);
+        for kind in Kind::ALL {
+            insert_datagram_flows(host, kind, &idle_s);
         }
 
         // Another build's `peers` has other sizes; and a layout of a former version lies about.
@@ -158,10 +181,6 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
         std::fs::remove_file(pins.join(names::PEERS)).unwrap();
         let foreign: HashMap<MapData, u64, u64> = HashMap::create(8, 0).unwrap();
         foreign.pin(pins.join(names::PEERS)).unwrap();
-        // Earlier builds kept this one with the layout.
-        let clients = host.config.bpffs.join(FLOW_PIN_DIRECTORY);
-        let clients = clients.join(names::VIP_CLIENTS);
-        std::fs::remove_file(&clients).unwrap();
 
         let mut new = DataPath::open(host.config.clone()).unwrap();
         new.attach_task_interface(ifindex).unwrap();
@@ -178,11 +197,6 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
         assert_eq!((after.0.len(), after.1.len()), (1, 1));
         assert!(after.0 != before.0 && after.1 != before.1);
         assert!(!former.exists());
-
-        // Replies to the task are still translated back to VIPs.
-        let clients = Map::from_map_data(MapData::from_pin(clients).unwrap()).unwrap();
-        let clients: Array<_, VipClient> = Array::try_from(clients).unwrap();
-        assert_eq!(clients.get(&vip_client(ifindex), 0).unwrap().used, 1);
 
         // Connections go on; those that were idle for minutes expire.
         let left = |map| flows(&KernelMaps::open(&host.config.bpffs).unwrap(), map).len();
@@ -226,65 +240,34 @@ fn an_upgrade_keeps_the_flows_of_policies_unless_their_entries_differ() {
     });
 }
 
-/// A stale flow could hold the source port of a live one, which would then not be copied.
-#[test]
-fn an_upgrade_after_a_rollback_has_only_the_flows_of_the_running_programs() {
-    on_a_fresh_host("rollback", |host| {
-        let start = || {
-            let mut datapath = DataPath::open(host.config.clone()).unwrap();
-            datapath.apply(&plan(&[])).unwrap();
-            let maps = KernelMaps::open(&host.config.bpffs).unwrap();
-            let flows = flows(&maps, names::NAT_FLOWS);
-            let mut ports: Vec<_> = flows.iter().map(|flow| flow.key.sport_be).collect();
-            ports.sort_unstable();
-            ports
-        };
-        start();
-        insert_datagram_flows(host, names::NAT_FLOWS, &[1]);
-        assert_eq!(start(), [1]);
-
-        // An interrupted upgrade keeps the table, which its programs may use already.
-        insert_datagram_flows(host, names::NAT_FLOWS, &[2]);
-        assert_eq!(start(), [1, 2]);
-
-        // Release 0.4.0 removes the maps of other layouts, but does not know the table's pins.
-        std::fs::remove_dir_all(host.config.bpffs.join(PIN_DIRECTORY)).unwrap();
-        insert_datagram_flows(host, names::NAT_FLOWS, &[3]);
-        assert_eq!(start(), [3]);
-        DataPath::remove(&host.config.bpffs).unwrap();
-    });
-}
-
-/// Pins a map as release 0.4.0 had it, with flows of two entries each, in which nothing was sent for so many
-/// seconds.
-fn insert_datagram_flows(host: &Host, map: &'static str, idle_s: &[u32]) {
-    let pin = host.config.bpffs.join(FLOW_PIN_DIRECTORY).join(map);
-    std::fs::remove_file(&pin).unwrap();
-    let mut map: HashMap<MapData, FlowKey, FlowValue> = HashMap::create(8, 0).unwrap();
+/// Inserts established flows, in which nothing was sent for so many seconds.
+fn insert_datagram_flows(host: &Host, kind: Kind, idle_s: &[u16]) {
+    let table = FlowTable::pinned(&host.config.bpffs).unwrap();
+    let table = table.open().unwrap();
     let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
     let now_s: u32 = uptime.split('.').next().unwrap().parse().unwrap();
+
     for idle_s in idle_s {
-        let there = FlowEntry {
-            key: FlowKey {
-                vni: VNI,
-                src: Addr::v4([10, 0, 1, 4]),
-                sport_be: u16::try_from(*idle_s).unwrap(),
-                proto: 17,
-                ..FlowKey::default()
-            },
-            value: FlowValue {
-                vni: VNI,
-                dst: Addr::v4([10, 0, 1, 4]),
-                sport_be: u16::try_from(*idle_s).unwrap(),
-                seen_s: now_s - idle_s,
-                ..FlowValue::default()
-            },
+        let key = FlowKey {
+            vni: VNI,
+            src: Addr::v4([10, 0, 1, 4]),
+            sport_be: *idle_s,
+            proto: 17,
+            ..FlowKey::default()
         };
-        for half in [there, there.reversed()] {
-            map.insert(half.key, half.value, 0).unwrap();
-        }
+        let mut flow = Flow::default();
+        flow.begin(kind, &key);
+        flow.translate(&FlowValue {
+            vni: VNI,
+            dst: Addr::v4([10, 0, 1, 4]),
+            sport_be: *idle_s,
+            ..FlowValue::default()
+        });
+        flow.seen_s = now_s - u32::from(*idle_s);
+        flow.state |= FLOW_CONTINUED;
+        flow.flags |= Flow::ESTABLISHED;
+        assert!(table.insert(kind, &flow).unwrap());
     }
-    map.pin(pin).unwrap();
 }
 
 /// One task sends requests to another, one at a time. A request without a reply within two seconds

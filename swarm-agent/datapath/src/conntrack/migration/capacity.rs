@@ -6,8 +6,7 @@ use std::path::Path;
 use swarm_abi::conntrack::table::{FlowLayout, Kind};
 use swarm_abi::maps::names;
 
-use super::hash_maps::HashMaps;
-use super::{FormerFlows, staging};
+use super::{for_each_flow, staging};
 use crate::error::{DataPathError, StoreError, io_failed};
 use crate::maps::flow_table::FlowTable;
 use crate::programs::sizes::Sizes;
@@ -31,15 +30,8 @@ pub(crate) fn choose(bpffs: &Path, option: Option<u32>) -> Result<TableChoice, D
             warning: None,
         });
     }
-    let former = FormerFlows {
-        table: staging::committed(bpffs),
-        hash_maps: HashMaps::find(bpffs),
-    };
-    let pinned = former
-        .table
-        .as_ref()
-        .map(FlowTable::layout)
-        .unwrap_or_default();
+    let former = staging::committed(bpffs);
+    let pinned = former.as_ref().map(FlowTable::layout).unwrap_or_default();
     let sizes = Sizes::of_host();
     let wanted = option.unwrap_or_else(|| sizes.default_flows());
     let is_unchanged = pinned.sets == FlowLayout::sets_for(wanted);
@@ -47,7 +39,10 @@ pub(crate) fn choose(bpffs: &Path, option: Option<u32>) -> Result<TableChoice, D
         wanted,
         affordable: sizes.most_flows(),
         present: Kind::Port.capacity(pinned.sets),
-        needed: if is_unchanged { 0 } else { needed(&former)? },
+        needed: former
+            .filter(|_| !is_unchanged)
+            .as_ref()
+            .map_or(Ok(0), needed)?,
     };
     let (capacity, reason) = capacities.decide();
     let sets = FlowLayout::sets_for(capacity);
@@ -75,7 +70,7 @@ const TOO_SMALL: &str = "more were open when the agent started, and its next sta
 struct Capacities {
     wanted: u32,
     affordable: u32,
-    /// The capacity of the pinned table; 0 if there is none of this release.
+    /// The capacity of the pinned table; 0 if there is none.
     present: u32,
     /// The least that holds the established flows.
     needed: u32,
@@ -96,9 +91,10 @@ impl Capacities {
     }
 }
 
-fn needed(former: &FormerFlows) -> Result<u32, StoreError> {
+fn needed(former: &FlowTable) -> Result<u32, StoreError> {
     let mut established = [0_u32; 3];
-    let counted = former.for_all(|kind, flow| {
+    let former = former.open().map_err(io_failed(names::FLOW_SETS, "map"))?;
+    let counted = for_each_flow(&former, |kind, flow| {
         established[kind as usize] += u32::from(flow.is_established());
         Ok(())
     });

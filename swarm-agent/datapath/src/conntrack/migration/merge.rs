@@ -6,8 +6,8 @@ use swarm_abi::conntrack::tcp_state::is_closed;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{FLOW_CONTINUED, FLOW_REPLIED, Flow, Translation};
 
-/// Earlier releases left the connections beyond a quota unconfirmed.
-pub(super) fn established_if_verified(mut flow: Flow) -> Flow {
+/// Neither table has established a connection of whose handshake each has seen a part.
+fn established_if_verified(mut flow: Flow) -> Flow {
     if flow.is_verified() {
         flow.flags |= Flow::ESTABLISHED;
     }

@@ -1,4 +1,4 @@
-//! Moves the flows into a new table under traffic, for another capacity or from an earlier release.
+//! Moves the flows into a new table under traffic, for another capacity.
 //!
 //! ```text
 //! stage the table | copy all | set CONVERTING | copy | replace the programs | merge | commit | clear it
@@ -9,7 +9,6 @@
 //! discards it without that flag, and completes the migration with it.
 
 pub(crate) mod capacity;
-mod hash_maps;
 mod merge;
 pub(crate) mod staging;
 
@@ -21,39 +20,27 @@ use swarm_abi::conntrack::table::Kind;
 use swarm_abi::conntrack::timeout::Expiry;
 use swarm_abi::maps::{Flow, Meta, names};
 
-use self::hash_maps::HashMaps;
 use crate::bpf::{bpffs, syscall};
 use crate::error::{DataPathError, StoreError, io_failed};
 use crate::maps::flow_table::{FlowTable, OpenTable};
 use crate::maps::kernel::KernelMaps;
 
-/// The maps in which the running programs have their flows.
-#[derive(Debug)]
-struct FormerFlows {
-    table: Option<FlowTable>,
-    hash_maps: Option<HashMaps>,
-}
-
-impl FormerFlows {
-    /// Visits every flow as the new table is to have it.
-    fn for_all(&self, mut visit: impl FnMut(Kind, &Flow) -> io::Result<()>) -> io::Result<()> {
-        let mut visit = |flow: &Flow| match Kind::ALL.get(usize::from(flow.kind)) {
-            Some(kind) => visit(*kind, &merge::established_if_verified(*flow)),
-            None => Ok(()),
-        };
-        if let Some(maps) = &self.hash_maps {
-            maps.for_all(&mut visit)?;
-        }
-        self.table
-            .as_ref()
-            .map_or(Ok(()), |table| table.open()?.for_all(visit))
-    }
+/// Visits every flow of a table, with its kind.
+fn for_each_flow(
+    table: &OpenTable<'_>,
+    mut visit: impl FnMut(Kind, &Flow) -> io::Result<()>,
+) -> io::Result<()> {
+    table.for_all(|flow| match Kind::ALL.get(usize::from(flow.kind)) {
+        Some(kind) => visit(*kind, flow),
+        None => Ok(()),
+    })
 }
 
 /// A migration that has begun.
 #[derive(Debug)]
 pub(crate) struct Migration {
-    former: FormerFlows,
+    /// The table in which the running programs have their flows.
+    former: FlowTable,
     expiry: Expiry,
     /// Whether programs may have used the new table, so that its records are more than copies.
     is_in_use: bool,
@@ -69,13 +56,9 @@ impl Migration {
         maps: &mut KernelMaps,
         expiry: Expiry,
     ) -> Result<Option<Self>, DataPathError> {
-        let former = FormerFlows {
-            table: staging::committed(bpffs).filter(|_| staging::is_staged(bpffs)),
-            hash_maps: HashMaps::find(bpffs),
-        };
-        if former.table.is_none() && former.hash_maps.is_none() {
+        let Some(former) = staging::committed(bpffs).filter(|_| staging::is_staged(bpffs)) else {
             return Ok(None);
-        }
+        };
         let is_in_use = staging::is_converting(bpffs);
         let mut migration = Self {
             former,
@@ -107,10 +90,10 @@ impl Migration {
         // A program may have read its clock in the second before.
         let began_s = syscall::monotonic_s().saturating_sub(1);
         let (table, mut missed) = (maps.flows()?, 0_usize);
-        if let Some(former) = &self.former.table {
-            table.inherit_spill_ports(&former.open().map_err(io_failed(names::FLOW_SETS, "map"))?);
-        }
-        let copied = self.former.for_all(|kind, flow| {
+        let former = self.former.open();
+        let former = former.map_err(io_failed(names::FLOW_SETS, "map"))?;
+        table.inherit_spill_ports(&former);
+        let copied = for_each_flow(&former, |kind, flow| {
             if flow.seen_s >= self.since_s && selects(flow) && !self.has_expired(flow) {
                 missed += usize::from(!self.place(&table, kind, flow)? && flow.is_established());
             }
@@ -126,7 +109,7 @@ impl Migration {
         Ok(began_s)
     }
 
-    /// Earlier releases kept closed flows for ever. Established ones are left to the sweep, which probes.
+    /// Established flows are left to the sweep, which probes them.
     fn has_expired(&self, flow: &Flow) -> bool {
         !flow.is_established()
             && self

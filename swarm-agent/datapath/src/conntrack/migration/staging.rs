@@ -9,7 +9,6 @@ use std::path::Path;
 use swarm_abi::conntrack::table::FlowLayout;
 use swarm_abi::maps::{Meta, names};
 
-use super::hash_maps::HashMaps;
 use crate::bpf::{bpffs, syscall};
 use crate::error::DataPathError;
 use crate::maps::flow_table::FlowTable;
@@ -32,11 +31,6 @@ pub(crate) fn is_converting(bpffs: &Path) -> bool {
 
 /// Cleans up after the last agent. Returns the layout of the table whose migration must be completed.
 pub(super) fn recover(bpffs: &Path) -> Result<Option<FlowLayout>, DataPathError> {
-    // A rollback to 0.4.0 has removed all maps but the table. Its flows have ended, and could hold the
-    // source ports of live ones.
-    if !bpffs::pin_of(bpffs, names::META).exists() && HashMaps::find(bpffs).is_some() {
-        bpffs::unpin(&bpffs::committed_pin(bpffs, names::FLOW_LAYOUT))?;
-    }
     match FlowTable::pinned(bpffs) {
         Ok(table) if is_converting(bpffs) => return Ok(Some(table.layout())),
         Ok(_) if committed(bpffs).is_none() => rename(bpffs)?,
