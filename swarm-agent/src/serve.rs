@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use crate::{
     api_socket::Claim,
     cluster::manager_process::command_line::ManagerCommandLine,
-    cluster::{context::Parts, node_key::NodeKey},
+    cluster::{context::Parts, node_key::NodeKey, old_release},
     config::{Options, containers::connect_containerd},
     engine::{Installed, LocalHost},
     host::{facts::HostFacts, health},
@@ -71,6 +71,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     }
     // Fails only if a provider is installed already, which is as good.
     drop(rustls::crypto::ring::default_provider().install_default());
+    old_release::refuse(&options).await?;
     check_kernel(&options)?;
     // Before anything is taken from an agent that runs here.
     let claim = Claim::take(&options)?;

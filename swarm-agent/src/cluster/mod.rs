@@ -15,4 +15,5 @@ pub(crate) mod manager_process;
 pub(crate) mod membership;
 pub(crate) mod node;
 pub(crate) mod node_key;
+pub(crate) mod old_release;
 pub(crate) mod wireguard;
