@@ -1,10 +1,12 @@
 //! Two releases in one swarm, with the binaries of both: a rolling upgrade, and what an older
 //! binary may not do after it.
 
+mod floor;
 mod flow_table;
 mod placement;
 mod programs;
 mod state;
+mod stopped;
 
 use std::{
     collections::VecDeque, fs, net::SocketAddr, path::Path, sync::mpsc, thread::JoinHandle,
@@ -139,7 +141,6 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
     );
     an_older_manager_may_not_join(&swarm);
     a_downgrade_is_refused_and_undone(&mut swarm, &old, &new);
-    no_key_belongs_to_nobody(&swarm);
 }
 
 /// With two managers, every election and every commit needs both.
@@ -177,25 +178,13 @@ fn until_restarted(swarm: &Swarm, number: usize, old: i32) -> usize {
 
 /// Whether the state on a manager's disk refuses binaries of the previous release.
 fn needs_this_release(swarm: &Swarm, number: usize) -> bool {
-    let path = swarm.lab.host(number).state_dir().join("manager/seal.key");
-    let text = fs::read_to_string(path).unwrap();
-    text.contains(env!("CARGO_PKG_VERSION"))
+    needs_release(swarm, number, env!("CARGO_PKG_VERSION"))
 }
 
-/// Managers of 0.2.0 ran as `nobody`.
-fn no_key_belongs_to_nobody(swarm: &Swarm) {
-    for host in &swarm.lab.hosts()[..MANAGERS] {
-        let state = host.state_dir();
-        let words = [
-            state.to_str().unwrap(),
-            "-uid",
-            "65534",
-            "-o",
-            "-gid",
-            "65534",
-        ];
-        assert_eq!(host.exec("find", &words).unwrap(), "");
-    }
+/// Whether the state on a manager's disk names this version as the oldest one that reads it.
+fn needs_release(swarm: &Swarm, number: usize, version: &str) -> bool {
+    let path = swarm.lab.host(number).state_dir().join("manager/seal.key");
+    fs::read_to_string(path).unwrap().contains(version)
 }
 
 /// As a worker it may.
@@ -229,14 +218,7 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
         Ok(())
     })
     .unwrap();
-    let host = swarm.lab.host_mut(3);
-    host.kill_agent().unwrap();
-    // As 0.2.0 has left the state.
-    let state = host.state_dir().join("manager");
-    host.exec("chown", &["-R", "nobody:", state.to_str().unwrap()])
-        .unwrap();
-    host.install(new);
-    host.spawn_agent().unwrap();
+    install(swarm, 3, new);
     wait::until("the manager to be back", CONVERGE_TIMEOUT, || {
         let nodes = swarm.nodes()?;
         let reachable = nodes.matches("Reachable").count() + nodes.matches("Leader").count();
