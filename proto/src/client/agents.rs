@@ -211,7 +211,7 @@ fn read_part(part: wire::ReplyPart) -> Reply {
     items.collect()
 }
 
-/// The failure for a status of the manager. One of release 0.2.0 does not have the service.
+/// The failure for a status of the manager. An older leader may not know the call.
 #[expect(clippy::needless_pass_by_value, reason = "used as `map_err(failure)`")]
 fn failure(refusal: Status) -> CallFailure {
     if refusal.code() == tonic::Code::Unimplemented {

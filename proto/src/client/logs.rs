@@ -31,10 +31,6 @@ pub struct LogSelector {
     pub tasks: Vec<TaskId>,
     /// Select the tasks on these nodes.
     pub nodes: Vec<NodeId>,
-    /// Only for release 0.2.0: instead of output, get the connections of these nodes.
-    pub connections_of: Vec<NodeId>,
-    /// Only for release 0.2.0: instead of output, get these nodes' traffic by service.
-    pub services_of: Vec<NodeId>,
 }
 
 /// One line of output.

@@ -14,10 +14,10 @@ use tokio::{sync::watch, task::AbortHandle};
 use tracing::debug;
 
 use super::{
-    leader_stream, legacy_reports,
+    leader_stream,
     log_sources::{Lines, LogSources, Owner},
 };
-use crate::{config::Options, state::KnownManager};
+use crate::state::KnownManager;
 
 /// Lines sent in one message.
 const BATCH_LINES: usize = 256;
@@ -33,8 +33,6 @@ pub(crate) struct LogPublishing {
     pub(crate) managers: watch::Receiver<Vec<KnownManager>>,
     /// Reads the containers' logs.
     pub(crate) executor: Arc<dyn Executor>,
-    /// Locates the pinned maps, for [`legacy_reports`].
-    pub(crate) options: Options,
 }
 
 impl LogPublishing {
@@ -85,11 +83,6 @@ impl LogPublishing {
         publisher: &LogPublisher,
         request: &LogSubscription,
     ) -> Option<String> {
-        if legacy_reports::is_requested(&request.selector, &self.node) {
-            let options = self.options.clone();
-            let sent = legacy_reports::publish(publisher, &request.selector, &self.node, options);
-            return sent.await.err().map(|error| format!("{error:#}"));
-        }
         // Subscribed before the list is made, so that no container that starts meanwhile is missed.
         let mut events = self.executor.events();
         let mut sources = LogSources::new(&*self.executor, &self.node, request);

@@ -40,7 +40,7 @@ use swarm_proto::{
     tls::{TlsError, new_csr, root_issuer},
 };
 
-use super::{findings, legacy_reports};
+use super::findings;
 use crate::cluster::membership::Member;
 
 /// The cluster behind this host's manager.
@@ -379,12 +379,7 @@ impl ControlPlane for Cluster {
 
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
         let agents = AgentsClient::new(self.member.parts().options.manager_channel());
-        match agents.call(node, request).await {
-            Err(CallFailure::Unsupported) => {
-                legacy_reports::request(&self.member.logs(), node, request).await
-            }
-            reply => reply,
-        }
+        agents.call(node, request).await
     }
 
     async fn open_agent(

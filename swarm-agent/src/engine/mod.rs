@@ -10,7 +10,6 @@ mod containers;
 mod control_plane;
 mod findings;
 mod images;
-mod legacy_reports;
 mod lifecycle;
 mod local_host;
 mod metrics;

@@ -197,9 +197,8 @@ fn tasks_of<'a>(store: &'a Store, selector: &'a LogSelector) -> impl Iterator<It
 /// The nodes with output of the selected tasks.
 fn nodes_of(store: &Store, selector: &LogSelector) -> BTreeSet<NodeId> {
     let placed = tasks_of(store, selector).map(|task| task.node.clone());
-    let named = selector.nodes.iter().chain(&selector.connections_of);
     placed
-        .chain(named.chain(&selector.services_of).cloned())
+        .chain(selector.nodes.iter().cloned())
         .filter(|node| !node.is_empty())
         .collect()
 }
