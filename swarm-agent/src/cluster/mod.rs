@@ -8,7 +8,6 @@ pub(crate) mod certificates;
 pub(crate) mod cleanup;
 pub(crate) mod context;
 mod leader_stream;
-mod legacy_reports;
 pub(crate) mod log_publisher;
 mod log_sources;
 pub(crate) mod manager_process;

@@ -87,7 +87,6 @@ impl Connection {
             identity: Arc::clone(identity),
             managers: self.managers.subscribe(),
             executor: Arc::clone(&self.executor),
-            options: self.options.clone(),
         };
         let calls = self
             .calls
