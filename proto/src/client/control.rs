@@ -11,8 +11,8 @@ use swarm_model::{
     feature_level,
     id::{FileId, NetworkId, NodeId, ServiceId},
     requests::{
-        BackupChange, BackupReport, Deployment, DeploymentPlan, Leftover, Preview, Problem,
-        RebalancePlan, Rotation, TokenRotation, VolumeChange,
+        BackupChange, BackupReport, Deployment, DeploymentPlan, Leftover, Preview, RebalancePlan,
+        Rotation, TokenRotation, VolumeChange,
     },
     time::Timestamp,
     types::{
@@ -515,11 +515,6 @@ impl ControlClient {
     /// Gets the latest notable events that this manager has applied, oldest first.
     pub async fn past_events(&self) -> Result<Vec<ClusterEvent>, ControlError> {
         collect(self.rpc().list_past_events(wire::Empty {})).await
-    }
-
-    /// Gets what is wrong in the swarm.
-    pub async fn problems(&self) -> Result<Vec<Problem>, ControlError> {
-        collect(self.rpc().list_problems(wire::Empty {})).await
     }
 
     /// Gets a task.

@@ -22,7 +22,6 @@ const HEAD_START: Duration = Duration::from_secs(1);
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a manager has to name its time, after all those.
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
-const OLD_LEADER: &str = "the leader is too old to know all problems: upgrade the managers";
 
 pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> {
     let membership = member.membership();
@@ -64,9 +63,6 @@ pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> 
         },
         never = asking => never,
     };
-    if error.code == Code::Unimplemented {
-        return of_older_leader(member, is_serving).await;
-    }
     // An alert that ends the connection after the handshake has no particular code.
     if !membership.certificate_expired
         && ![Code::Unavailable, Code::DeadlineExceeded].contains(&error.code)
@@ -151,22 +147,4 @@ async fn ask_managers(
         }
     });
     join_all(asked).await
-}
-
-/// A leader of 0.4.0 has fewer problems, and lists them only for managers. One of 0.3.0 has none.
-async fn of_older_leader(member: &Member, is_manager: bool) -> Result<Findings, ControlError> {
-    let problems = if is_manager {
-        match member.control().problems().await {
-            Err(error) if error.code == Code::Unimplemented => Vec::new(),
-            listed => listed?,
-        }
-    } else {
-        Vec::new()
-    };
-    Ok(Findings {
-        has_quorum: true,
-        problems,
-        warning: OLD_LEADER.to_owned(),
-        ..Findings::default()
-    })
 }

@@ -88,7 +88,7 @@ pub struct Findings {
     /// Without a quorum, only the managers are known, and the one problem is about them.
     pub has_quorum: bool,
     pub managers: Vec<ManagerFinding>,
-    /// `None` without a quorum, and under a leader of 0.4.0.
+    /// `None` without a quorum.
     pub counts: Option<SwarmCounts>,
     /// Errors first.
     pub problems: Vec<Problem>,

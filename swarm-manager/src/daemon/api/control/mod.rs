@@ -8,7 +8,6 @@ mod cluster;
 mod events;
 mod networks;
 mod nodes;
-mod problems;
 mod secrets_configs;
 mod services;
 mod tasks;
@@ -137,7 +136,6 @@ impl Control for ControlApi {
     type GetBackupStream = Items<wire::BackupPart>;
     type WatchStream = Items<wire::ClusterEvent>;
     type ListPastEventsStream = Items<wire::ClusterEvent>;
-    type ListProblemsStream = Items<wire::Problem>;
 
     async fn get_cluster(&self, _: Request<wire::Empty>) -> Reply<wire::Cluster> {
         cluster::get(self).await
@@ -389,9 +387,5 @@ impl Control for ControlApi {
 
     async fn list_past_events(&self, _: Request<wire::Empty>) -> Reply<Items<wire::ClusterEvent>> {
         events::list_past(self)
-    }
-
-    async fn list_problems(&self, _: Request<wire::Empty>) -> Reply<Items<wire::Problem>> {
-        problems::list(self).await
     }
 }
