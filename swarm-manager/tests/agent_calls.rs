@@ -10,7 +10,7 @@ use swarm_model::{
     error::Code,
     feature_level,
     id::NodeId,
-    types::{FeatureLevel, NodeDescription, Role},
+    types::{NodeDescription, Role},
 };
 use swarm_proto::{
     MAX_MESSAGE_BYTES,
@@ -93,18 +93,8 @@ async fn each_failure_of_a_call_has_its_type() {
     let refused = CallFailure::Error("only the leader calls plugins".to_owned());
     assert_eq!(failure(to_plugin).await, refused);
 
-    let description = NodeDescription {
-        feature_level: FeatureLevel(2),
-        ..NodeDescription::default()
-    };
-    let hello = Hello {
-        description,
-        data_path_addr: None,
-        resume: None,
-    };
-    let dispatcher = DispatcherClient::new(connection.clone());
-    let _session = within("a session", dispatcher.open(hello)).await.unwrap();
-    assert_eq!(failure(verify()).await, CallFailure::Unsupported);
+    let _session = register(&connection).await;
+    assert_eq!(failure(verify()).await, CallFailure::NotConnected);
 
     let mut calls = AgentsClient::new(connection).listen().await.unwrap();
     let mut next = async || within("the call", calls.next()).await.unwrap().unwrap();

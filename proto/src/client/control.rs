@@ -7,8 +7,7 @@ use swarm_model::{
     agent_call::BackupOutcome,
     autolock::SecretKey,
     ca::SigningRoot,
-    error::{Code, ControlError},
-    feature_level,
+    error::ControlError,
     id::{FileId, NetworkId, NodeId, ServiceId},
     requests::{
         BackupChange, BackupReport, Deployment, DeploymentPlan, Leftover, Preview, RebalancePlan,
@@ -450,13 +449,7 @@ impl ControlClient {
             content: Some(content.to_wire()),
         };
         let mut rpc = self.rpc();
-        match within(CALL_TIMEOUT, rpc.rotate_file(self.signed(request))).await {
-            Err(older) if older.code == Code::Unimplemented => {
-                let what = format!("{} update", kind.name());
-                Err(feature_level::not_yet(&what, feature_level::FILE_VERSIONS))
-            }
-            reply => read(reply?),
-        }
+        read(within(CALL_TIMEOUT, rpc.rotate_file(self.signed(request))).await?)
     }
 
     /// Removes a secret or config that no service uses.

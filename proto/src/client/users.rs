@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use swarm_model::{
-    error::{Code, ControlError},
-    feature_level,
+    error::ControlError,
     requests::Grant,
     types::{User, UserSpec},
 };
@@ -24,8 +23,7 @@ pub struct ApiCertificate {
 impl ControlClient {
     /// Gets all users.
     pub async fn users(&self) -> Result<Vec<User>, ControlError> {
-        let users = collect(self.rpc().list_users(wire::Empty {})).await;
-        users.map_err(of_older_leader)
+        collect(self.rpc().list_users(wire::Empty {})).await
     }
 
     /// Creates a user, and returns a certificate for the key of the request.
@@ -36,11 +34,7 @@ impl ControlClient {
     ) -> Result<ApiCertificate, ControlError> {
         let (mut rpc, spec) = (self.rpc(), Some(spec.to_wire()));
         let created = rpc.create_user(self.signed(wire::CreateUserRequest { spec, csr_pem }));
-        read(
-            within(CALL_TIMEOUT, created)
-                .await
-                .map_err(of_older_leader)?,
-        )
+        read(within(CALL_TIMEOUT, created).await?)
     }
 
     /// Lets a user expire after `lifetime` from now.
@@ -51,13 +45,7 @@ impl ControlClient {
         });
         let mut rpc = self.rpc();
         let renewed = within(CALL_TIMEOUT, rpc.renew_user(request)).await;
-        renewed.map(drop).map_err(|error| {
-            if error.code == Code::Unimplemented {
-                feature_level::not_yet("user renew", feature_level::PIPELINE_USERS)
-            } else {
-                error
-            }
-        })
+        renewed.map(drop)
     }
 
     /// Grants or revokes a user's right to change services that have root on their host.
@@ -72,13 +60,7 @@ impl ControlClient {
         });
         let mut rpc = self.rpc();
         let updated = within(CALL_TIMEOUT, rpc.update_user(request)).await;
-        updated.map(drop).map_err(|error| {
-            if error.code == Code::Unimplemented {
-                feature_level::not_yet("user update", feature_level::USER_UPDATES)
-            } else {
-                error
-            }
-        })
+        updated.map(drop)
     }
 
     /// Removes a user.
@@ -86,7 +68,7 @@ impl ControlClient {
         let (mut rpc, text) = (self.rpc(), name.to_owned());
         let request = self.signed(wire::Reference { text });
         let removed = within(CALL_TIMEOUT, rpc.remove_user(request)).await;
-        removed.map(drop).map_err(of_older_leader)
+        removed.map(drop)
     }
 
     /// Gets what the holder of a certificate may do now.
@@ -106,19 +88,6 @@ impl ControlClient {
     ) -> Result<ApiCertificate, ControlError> {
         let mut rpc = self.rpc();
         let signed = rpc.get_server_certificate(wire::ServerCertificateRequest { csr_pem });
-        read(
-            within(CALL_TIMEOUT, signed)
-                .await
-                .map_err(of_older_leader)?,
-        )
-    }
-}
-
-/// A leader of an earlier release does not know these calls.
-fn of_older_leader(error: ControlError) -> ControlError {
-    if error.code == Code::Unimplemented {
-        feature_level::not_yet("users", feature_level::USERS)
-    } else {
-        error
+        read(within(CALL_TIMEOUT, signed).await?)
     }
 }

@@ -23,7 +23,6 @@ use swarm_model::{
     autolock::SecretKey,
     ca::join_token,
     error::{Code, ControlError},
-    feature_level::PIPELINE_USERS,
     id::{FileId, NetworkId, NodeId, ServiceId},
     requests::{
         BackupChange, BackupReport, Deployment, DeploymentPlan, Findings, Grant, Preview,
@@ -333,16 +332,6 @@ impl ControlPlane for Cluster {
         spec: UserSpec,
         csr_pem: String,
     ) -> Result<(String, String), ControlError> {
-        // A leader of 0.4.0 would drop both consents without a word.
-        if spec.allows_logs || spec.allows_host_root {
-            let nodes = self.member.control().nodes().await?;
-            let mut managers = nodes.iter().filter(|node| node.manager.is_some());
-            let level = |node: &Node| node.description.as_ref().map(|it| it.feature_level);
-            if managers.any(|node| level(node).is_some_and(|it| it < PIPELINE_USERS)) {
-                let text = "--allow-logs and --allow-host-root cannot be used yet: they need version 0.5.0 on every manager";
-                return Err(ControlError::new(Code::FailedPrecondition, text));
-            }
-        }
         let signed = self.writer().create_user(&spec, csr_pem).await?;
         Ok((signed.cert_pem, signed.ca_pem))
     }

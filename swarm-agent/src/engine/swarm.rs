@@ -20,8 +20,7 @@ use swarm_model::{
     agent_call::NetworkTestReport,
     autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
     backup_store::BackupStore,
-    error::{Code, ControlError},
-    feature_level,
+    error::Code,
     id::{NodeId, TaskId},
 };
 use swarm_proto::client::{AgentsClient, Phase};
@@ -153,7 +152,7 @@ impl Swarm for LocalHost {
 
     async fn test_network(&self) -> Result<NetworkTestReport, HostError> {
         let agents = AgentsClient::new(self.member.parts().options.manager_channel());
-        agents.test_network().await.map_err(test_failed)
+        Ok(agents.test_network().await?)
     }
 
     fn check_mesh(&self) -> Result<(), String> {
@@ -168,7 +167,7 @@ impl Swarm for LocalHost {
 
     async fn test_node(&self) -> Result<NetworkTestReport, HostError> {
         let leader = self.member.phase.leader().ok_or(HostError::NotMember)?;
-        leader.connect()?.test_node().await.map_err(test_failed)
+        Ok(leader.connect()?.test_node().await?)
     }
 
     async fn exec_in_task(
@@ -180,16 +179,6 @@ impl Swarm for LocalHost {
         let agents = AgentsClient::new(self.member.parts().options.manager_channel());
         task_exec::start(agents, node, task, request).await
     }
-}
-
-fn test_failed(error: ControlError) -> HostError {
-    if error.code != Code::Unimplemented {
-        return error.into();
-    }
-    let release = feature_level::release(feature_level::NETWORK_TEST);
-    let text =
-        format!("the leader is too old for a network test: upgrade the managers to {release}");
-    HttpError::new(501, text).into()
 }
 
 /// Finishes a change of the membership also if the client that asked for it goes away meanwhile.

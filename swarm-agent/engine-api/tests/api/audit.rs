@@ -3,7 +3,6 @@
 use hyper::Method;
 use serde_json::{Value, json};
 use swarm_agent_engine_api::{Role, list_routes};
-use swarm_model::feature_level;
 
 use crate::{
     support::{Engine, audit_log, web, with_web},
@@ -105,9 +104,6 @@ async fn a_line_has_the_name_beside_the_id_and_the_changed_fields_without_values
         .next_back()
         .unwrap()
         .clone();
-    for node in engine.world.lock().nodes.values_mut() {
-        node.description.as_mut().unwrap().feature_level = feature_level::AGENT_CALLS;
-    }
     let exec = format!("/tasks/{}/exec", task.id);
     engine.post(&exec, json!({"Cmd": ["planted"]})).await;
     expected.push(format!(

@@ -15,8 +15,6 @@ use swarm_api::{
     },
 };
 use swarm_model::{
-    error::Code,
-    feature_level::{VOLUME_PLUGINS, not_yet},
     labels::{cron, ingress_address::host_port_warning, review},
     requests::port_warnings,
     types,
@@ -184,18 +182,11 @@ async fn volume_warnings(
     spec: &types::ServiceSpec,
     nodes: &[types::Node],
 ) -> Result<Vec<String>, ApiError> {
-    let has_plugins = spec.task.container.volume_plugins().next().is_some();
-    match api.control.volumes().await {
-        Ok(volumes) => {
-            let swarm = api.control.cluster().await?.cluster;
-            Ok(service_warnings(spec, &swarm, &volumes, nodes))
-        }
-        // A leader of an earlier release has no homes. It would refuse the mount without a reason.
-        Err(error) if error.code == Code::Unimplemented && has_plugins => {
-            Err(not_yet("a volume plugin", VOLUME_PLUGINS).into())
-        }
-        Err(_) => Ok(Vec::new()),
-    }
+    let Ok(volumes) = api.control.volumes().await else {
+        return Ok(Vec::new());
+    };
+    let swarm = api.control.cluster().await?.cluster;
+    Ok(service_warnings(spec, &swarm, &volumes, nodes))
 }
 
 pub(crate) async fn update(

@@ -3,7 +3,6 @@
 use futures::SinkExt as _;
 use hyper::Method;
 use serde_json::json;
-use swarm_model::feature_level;
 use tokio_tungstenite::tungstenite::{Message, protocol::frame::coding::CloseCode};
 
 use super::browser::{Browser, STREAM, Socket, next, next_json, with_page};
@@ -35,9 +34,6 @@ async fn a_websocket_carries_the_reply_that_the_role_gets_to_a_get() {
 async fn a_terminal_carries_bytes_sizes_and_the_exit_code_for_an_admin_alone() {
     let engine = with_page().await;
     let admin = Browser::logged_in(&engine, json!({"Role": "admin"})).await;
-    for node in engine.world.lock().nodes.values_mut() {
-        node.description.as_mut().unwrap().feature_level = feature_level::AGENT_CALLS;
-    }
     let task = engine.get("/tasks").await.json()[0]["ID"].clone();
     let create = async |command: &str| {
         let path = format!("/tasks/{}/exec", task.as_str().unwrap());

@@ -125,6 +125,7 @@ fn node(id: &str, hostname: &str, address: &str, role: Role) -> Node {
                 memory_bytes: 25_276_510_208,
             },
             engine_version: "0.1.0".to_owned(),
+            feature_level: swarm_model::feature_level::CURRENT,
             engine_labels: Labels::new(),
             warnings: Vec::new(),
             tls: tls(),

@@ -13,9 +13,7 @@ use std::{
 use prost::Message as _;
 use swarm_model::{
     agent_call::{AgentRequest, CallFailure},
-    feature_level,
     id::{NodeId, Random as _},
-    types::{Node, NodeState},
 };
 use swarm_proto::{
     Wire as _,
@@ -106,7 +104,7 @@ pub(super) async fn begin(
     request: Option<wire::AgentRequest>,
 ) -> Result<Accepted, CallFailure> {
     let offered = running.agents.offer(node, request).await;
-    offered.unwrap_or_else(|| Err(why_absent(running.raft.store().read().node(node))))
+    offered.unwrap_or(Err(CallFailure::NotConnected))
 }
 
 /// Begins a call once the agent listens.
@@ -120,15 +118,6 @@ pub(super) async fn begin_when_connected(
             Err(CallFailure::NotConnected) => sleep(LISTEN_POLL).await,
             offered => return offered,
         }
-    }
-}
-
-/// Why the agent of a node does not listen.
-fn why_absent(node: Option<&Node>) -> CallFailure {
-    let ready = node.filter(|node| node.status.state == NodeState::Ready);
-    match ready.and_then(|node| node.description.as_ref()) {
-        Some(agent) if agent.feature_level < feature_level::AGENT_CALLS => CallFailure::Unsupported,
-        Some(_) | None => CallFailure::NotConnected,
     }
 }
 
