@@ -46,14 +46,7 @@ async fn a_bundle_has_the_objects_and_the_log_without_their_passwords() {
     let services: Value = serde_json::from_str(&bundle.files["services.json"]).unwrap();
     let labels = json!({"traefik.users": null, "swarm.node.wait": "7m"});
     assert_eq!(services[0]["Spec"]["Labels"], labels);
-    // The worker does not know the call, and is asked for what its release has.
-    let too_old = "its agent or the leader is too old for this request: upgrade it";
-    let missing = json!({
-        "nodes/refnode3-i1qd51/agent.log": too_old,
-        "nodes/refnode3-i1qd51/check.txt": too_old,
-        "nodes/refnode3-i1qd51/drops.json": too_old,
-        "nodes/refnode3-i1qd51/verify.json": "no assignments",
-    });
+    let missing = json!({"nodes/refnode3-i1qd51": "the disk is full"});
     assert_eq!(json!(bundle.missing), missing);
 }
 

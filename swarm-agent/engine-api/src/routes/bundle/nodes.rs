@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, stream};
 use swarm_api::swarm::extensions::{bundle::MAX_BYTES, volume_home::hostname};
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, DiagnosticFile, ReplyItem},
+    agent_call::{AgentRequest, DiagnosticFile, ReplyItem},
     id::NodeId,
     types::{Node, NodeState},
 };
@@ -79,10 +79,9 @@ async fn call(api: &Api, node: &Node, max_log_bytes: u64) -> Result<Vec<Diagnost
         return Err(failed("the node is down"));
     }
     let request = AgentRequest::Diagnostics { max_log_bytes };
-    let items = match api.control.call_agent(&node.id, &request).await {
-        Err(CallFailure::Unsupported) => return Ok(of_earlier_release(api, node).await),
-        reply => reply.map_err(failed)?,
-    };
+    let reply = api.control.call_agent(&node.id, &request).await;
+    let items = reply.map_err(failed)?;
+
     let mut files: Vec<DiagnosticFile> = Vec::new();
     for item in items {
         let ReplyItem::Diagnostic(part) = item else {
@@ -94,38 +93,6 @@ async fn call(api: &Api, node: &Node, max_log_bytes: u64) -> Result<Vec<Diagnost
         }
     }
     Ok(files)
-}
-
-/// Release 0.4.0 has calls for the drops and for `verify` only.
-async fn of_earlier_release(api: &Api, node: &Node) -> Vec<DiagnosticFile> {
-    let (drops, verify) = tokio::join!(
-        api.control.call_agent(&node.id, &AgentRequest::Drops),
-        api.control.call_agent(&node.id, &AgentRequest::Verify),
-    );
-    let drops = drops.map_err(failed).and_then(|items| {
-        let rows = items.iter().filter_map(|item| {
-            let ReplyItem::Drops(row) = item else {
-                return None;
-            };
-            Some(row)
-        });
-        serde_json::to_string_pretty(&rows.collect::<Vec<_>>()).map_err(failed)
-    });
-    let verify = verify.map_err(failed).and_then(|items| {
-        let [ReplyItem::Verification(report)] = items.as_slice() else {
-            return Err(failed("its agent sent no report"));
-        };
-        serde_json::to_string_pretty(report).map_err(failed)
-    });
-    let mut files = vec![
-        DiagnosticFile::new(DiagnosticFile::DROPS, drops),
-        DiagnosticFile::new(DiagnosticFile::VERIFY, verify),
-    ];
-    let manager_log = node.manager.as_ref().map(|_| DiagnosticFile::MANAGER_LOG);
-    let others = [DiagnosticFile::CHECK, DiagnosticFile::AGENT_LOG].into_iter();
-    let missing = |name| DiagnosticFile::new(name, Err(CallFailure::Unsupported));
-    files.extend(others.chain(manager_log).map(missing));
-    files
 }
 
 #[cfg(test)]

@@ -57,12 +57,15 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
             };
             (vec![ReplyItem::Policy(row)], CallFailure::Unsupported)
         }
+        AgentRequest::Diagnostics { .. } => (
+            Vec::new(),
+            CallFailure::Error("the disk is full".to_owned()),
+        ),
         AgentRequest::Volumes { .. } | AgentRequest::FindImage { .. } => {
             return Ok(Vec::new());
         }
         AgentRequest::Exec(_)
         | AgentRequest::Capture(_)
-        | AgentRequest::Diagnostics { .. }
         | AgentRequest::ReadVolume(_)
         | AgentRequest::ProbeAddress(_)
         | AgentRequest::Probe(_)
