@@ -29,10 +29,10 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::relay::{ACCEPT_TIMEOUT, Accepted, CALL_QUEUE, Outgoing, Parts, begin, copy, respond};
+use self::relay::{ACCEPT_TIMEOUT, Accepted, CALL_QUEUE, Parts, begin, copy, respond};
 pub(crate) use self::{plugins::call_plugin, relay::Relay};
 use super::{
-    agent_stream::{until_closed, until_store},
+    agent_stream::{Outgoing, ResponseStream, until_store},
     caller::{self, Caller},
     findings::findings,
     malformed, refuse,
@@ -62,8 +62,8 @@ impl Agents for AgentsApi {
     type OpenStream = Parts;
     type FetchBlobStream = Parts;
     type FetchVolumeStream = Parts;
-    type ListenStream = ReceiverStream<Result<wire::IncomingCall, Status>>;
-    type ReplyStream = ReceiverStream<Result<wire::CallInput, Status>>;
+    type ListenStream = ResponseStream<wire::IncomingCall>;
+    type ReplyStream = ResponseStream<wire::CallInput>;
 
     async fn call(&self, request: Request<wire::CallRequest>) -> Result<Response<Parts>, Status> {
         let running = self.manager.running().map_err(refuse)?;
@@ -206,21 +206,13 @@ impl Agents for AgentsApi {
     ) -> Result<Response<Self::ListenStream>, Status> {
         let running = self.manager.running().map_err(refuse)?;
         let node = caller::node_of(&request)?;
-        let (agent, calls) = mpsc::channel(AGENT_QUEUE);
-        running
-            .agents
-            .state()
-            .agents
-            .insert(node.clone(), agent.clone());
+        let (agent, calls) = running.agents.state().agents.register(node, AGENT_QUEUE);
+
         tokio::spawn(async move {
-            until_closed(&running, &node, &agent).await;
-            let agents = &mut running.agents.state().agents;
-            // The agent may have opened another stream meanwhile.
-            if agents.get(&node).is_some_and(|it| it.same_channel(&agent)) {
-                agents.remove(&node);
-            }
+            agent.until_closed(&running).await;
+            running.agents.state().agents.remove(&agent);
         });
-        Ok(Response::new(ReceiverStream::new(calls)))
+        Ok(Response::new(calls))
     }
 
     async fn reply(

@@ -24,10 +24,16 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 use super::{backups::BackupJobs, images::TransferSlots, network_test::NetworkTests};
-use crate::{clock::SystemRandom, daemon::Running};
+use crate::{
+    clock::SystemRandom,
+    daemon::{
+        Running,
+        api::agent_stream::{Listeners, Outgoing, ResponseStream},
+    },
+};
 
 /// How long an agent may take to accept a call. It does so before it starts the work.
 pub(super) const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,8 +42,7 @@ const LISTEN_POLL: Duration = Duration::from_millis(100);
 /// Number of messages of a call that may wait in each direction.
 pub(super) const CALL_QUEUE: usize = 2;
 
-pub(super) type Outgoing<T> = mpsc::Sender<Result<T, Status>>;
-pub(super) type Parts = ReceiverStream<Result<wire::ReplyPart, Status>>;
+pub(super) type Parts = ResponseStream<wire::ReplyPart>;
 
 /// The agents that listen to this leader, and the calls that they have not accepted yet.
 #[derive(Debug, Default)]
@@ -50,7 +55,7 @@ pub(crate) struct Relay {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) agents: BTreeMap<NodeId, Outgoing<wire::IncomingCall>>,
+    pub(super) agents: Listeners<wire::IncomingCall>,
     /// By node and identifier, so that no node can accept the call for another one.
     pub(super) pending: BTreeMap<(NodeId, u64), oneshot::Sender<Accepted>>,
 }
@@ -74,7 +79,7 @@ impl Relay {
         node: &NodeId,
         request: Option<wire::AgentRequest>,
     ) -> Option<Result<Accepted, CallFailure>> {
-        let agent = self.state().agents.get(node)?.clone();
+        let agent = self.state().agents.get(node)?.sender.clone();
         // Random, so that a late reply to an earlier leader matches no call of this one.
         let mut id = [0; 8];
         SystemRandom.fill(&mut id);

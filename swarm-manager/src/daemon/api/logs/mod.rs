@@ -6,12 +6,10 @@ mod progress;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use futures::Stream;
 use swarm_model::{
     error::{Code, ControlError},
     id::{NodeId, Random as _},
@@ -32,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    agent_stream::{deposed, not_a_member, until_closed},
+    agent_stream::{Listener, Listeners, Outgoing, ResponseStream, deposed, not_a_member},
     caller,
     logs::progress::Progress,
     malformed, refuse,
@@ -48,6 +46,9 @@ const READER_QUEUE: usize = 16;
 const AGENT_QUEUE: usize = 256;
 /// How long an agent may take to send its first output.
 const FIRST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Agent = Listener<wire::LogSubscription>;
+
 /// The requests of this leader and the agents that listen. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Broker {
@@ -56,17 +57,8 @@ pub(crate) struct Broker {
 
 #[derive(Debug, Default)]
 struct State {
-    agents: BTreeMap<NodeId, Agent>,
+    agents: Listeners<wire::LogSubscription>,
     requests: BTreeMap<String, LogRequest>,
-    next_agent: u64,
-}
-
-#[derive(Clone, Debug)]
-struct Agent {
-    /// Number of the stream, which distinguishes it from an older stream of the same node that ends
-    /// later.
-    number: u64,
-    sender: mpsc::Sender<Result<wire::LogSubscription, Status>>,
 }
 
 #[derive(Debug)]
@@ -76,7 +68,7 @@ struct LogRequest {
     open: BTreeSet<NodeId>,
     /// Nodes that have not sent anything yet.
     silent: BTreeSet<NodeId>,
-    reader: mpsc::Sender<Result<wire::LogBatch, Status>>,
+    reader: Outgoing<wire::LogBatch>,
     /// Cancelled when the request is over, so that its stream ends.
     over: CancellationToken,
     opened: Timestamp,
@@ -106,15 +98,26 @@ impl Broker {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Opens an agent's stream, which begins with the open requests.
+    fn register(&self, node: NodeId) -> (Agent, ResponseStream<wire::LogSubscription>) {
+        let mut state = self.state();
+        let (agent, stream) = state.agents.register(node, AGENT_QUEUE);
+
+        for request in state.requests.values_mut() {
+            if !agent.offer(request.resumed(&agent.node).to_wire()) {
+                tracing::warn!(node = %agent.node, "too many log requests for one agent");
+            }
+        }
+        (agent, stream)
+    }
+
     /// Removes an agent whose stream has ended, and returns the open requests. An agent that has
     /// connected again stays.
-    fn forget(&self, node: &NodeId, number: u64) -> Vec<String> {
+    fn forget(&self, agent: &Agent) -> Vec<String> {
         let mut state = self.state();
-        let agent = state.agents.get(node);
-        if agent.is_none_or(|agent| agent.number != number) {
+        if !state.agents.remove(agent) {
             return Vec::new();
         }
-        state.agents.remove(node);
         state.requests.keys().cloned().collect()
     }
 
@@ -129,10 +132,11 @@ impl Broker {
             close: true,
             ..request.subscription
         };
-        for (node, agent) in &state.agents {
+        for agent in state.agents.iter() {
             // An agent whose queue is full is not notified. It stops when its next output is
             // refused.
-            if agent.sender.try_send(Ok(close.to_wire())).is_err() {
+            if !agent.offer(close.to_wire()) {
+                let node = &agent.node;
                 tracing::debug!(%node, "cannot notify the agent that a log request has ended");
             }
         }
@@ -205,8 +209,8 @@ fn nodes_of(store: &Store, selector: &LogSelector) -> BTreeSet<NodeId> {
 
 #[tonic::async_trait]
 impl Logs for LogsApi {
-    type SubscribeStream = Pin<Box<dyn Stream<Item = Result<wire::LogBatch, Status>> + Send>>;
-    type ListenStream = Pin<Box<dyn Stream<Item = Result<wire::LogSubscription, Status>> + Send>>;
+    type SubscribeStream = ResponseStream<wire::LogBatch>;
+    type ListenStream = ResponseStream<wire::LogSubscription>;
 
     async fn subscribe(
         &self,
@@ -247,7 +251,7 @@ impl Logs for LogsApi {
                 () = stop.cancelled() => broker.end(&id),
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
     async fn listen(
@@ -256,32 +260,15 @@ impl Logs for LogsApi {
     ) -> Result<Response<Self::ListenStream>, Status> {
         let running = self.manager.running().map_err(refuse)?;
         let node = caller::node_of(&request)?;
-        let (sender, receiver) = mpsc::channel(AGENT_QUEUE);
-        let broker = running.logs.clone();
-        let number = {
-            let mut state = broker.state();
-            state.next_agent += 1;
-            let number = state.next_agent;
-            for request in state.requests.values_mut() {
-                // The queue is empty and has room for all open requests.
-                if sender
-                    .try_send(Ok(request.resumed(&node).to_wire()))
-                    .is_err()
-                {
-                    tracing::warn!(%node, "too many log requests for one agent");
-                }
-            }
-            let sender = sender.clone();
-            state.agents.insert(node.clone(), Agent { number, sender });
-            number
-        };
+        let (agent, subscriptions) = running.logs.register(node);
+
         tokio::spawn(async move {
-            until_closed(&running, &node, &sender).await;
-            for id in broker.forget(&node, number) {
-                broker.lost(&id, &node).await;
+            agent.until_closed(&running).await;
+            for id in running.logs.forget(&agent) {
+                running.logs.lost(&id, &agent.node).await;
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(subscriptions))
     }
 
     async fn publish(
@@ -325,7 +312,7 @@ fn open_request(
     broker: &Broker,
     subscription: LogSubscription,
     nodes: &BTreeSet<NodeId>,
-    reader: mpsc::Sender<Result<wire::LogBatch, Status>>,
+    reader: Outgoing<wire::LogBatch>,
     over: CancellationToken,
 ) -> Vec<String> {
     let mut state = broker.state();
@@ -334,7 +321,7 @@ fn open_request(
     let mut absent = Vec::new();
     for node in nodes {
         match state.agents.get(node) {
-            Some(agent) if agent.sender.try_send(Ok(subscription.to_wire())).is_ok() => {
+            Some(agent) if agent.offer(subscription.to_wire()) => {
                 open.insert(node.clone());
             }
             Some(_) | None => absent.push(format!("node {node} is not available")),
@@ -342,11 +329,12 @@ fn open_request(
     }
     if subscription.options.follow {
         // New tasks may start on other nodes later.
-        for (node, agent) in &state.agents {
+        for agent in state.agents.iter() {
+            let node = &agent.node;
             if nodes.contains(node) {
                 continue;
             }
-            if agent.sender.try_send(Ok(subscription.to_wire())).is_ok() {
+            if agent.offer(subscription.to_wire()) {
                 subscribed.insert(node.clone());
             } else {
                 absent.push(format!("node {node} is not available"));
@@ -371,11 +359,7 @@ fn open_request(
 
 /// Waits until the reader has gone or every node has finished. Nodes that send nothing in time are
 /// no longer waited for.
-async fn watch_request(
-    broker: &Broker,
-    id: &str,
-    reader: &mpsc::Sender<Result<wire::LogBatch, Status>>,
-) {
+async fn watch_request(broker: &Broker, id: &str, reader: &Outgoing<wire::LogBatch>) {
     let nothing_to_wait_for = broker
         .state()
         .requests
@@ -412,7 +396,7 @@ async fn watch_request(
     broker.end(id);
 }
 
-async fn send_warning(reader: &mpsc::Sender<Result<wire::LogBatch, Status>>, warning: String) {
+async fn send_warning(reader: &Outgoing<wire::LogBatch>, warning: String) {
     let batch = LogBatch {
         messages: Vec::new(),
         warning: Some(warning),
