@@ -23,7 +23,7 @@ const ELSEWHERE: [(&str, &str); 19] = [
     ),
     (
         "swarm_model::requests",
-        "BackupActivity BackupChange BackupReport BackupRow UncoveredMount",
+        "BackupActivity BackupChange BackupChanged BackupReport BackupRow UncoveredMount",
     ),
     ("swarm_model::backup_store", "BackupStore"),
     ("swarm_model::labels::backup", "Retention"),
@@ -40,7 +40,10 @@ const ELSEWHERE: [(&str, &str); 19] = [
         "MatrixQuery EdgeFilter MatrixCoverage=Coverage EdgeRow EdgeSample=Sample EdgeKey Party PartyKind EdgeCounts=Counts DropPackets VerdictPackets",
     ),
     ("swarm_model::volumes", "VolumeReport VolumeFact"),
-    ("swarm_model::requests", "SecretReply"),
+    (
+        "swarm_model::requests",
+        "ApiCertificate SecretReply ServiceStatus=ServiceCounts",
+    ),
     ("swarm_model::requests", "PluginLeftover=Leftover"),
     ("swarm_model::import", "CopyVerdict=Verdict"),
     (
@@ -69,7 +72,7 @@ const ELSEWHERE: [(&str, &str); 19] = [
     ),
     (
         "crate::client",
-        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ServiceStatus=ServiceCounts ClusterEvent ApiCertificate",
+        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ClusterEvent",
     ),
 ];
 

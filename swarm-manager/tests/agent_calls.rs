@@ -10,6 +10,7 @@ use swarm_model::{
     error::Code,
     feature_level,
     id::NodeId,
+    requests::TaskScope,
     types::{NodeDescription, Role},
 };
 use swarm_proto::{
@@ -228,7 +229,7 @@ async fn a_worker_fetches_only_the_image_of_its_own_task() {
     spec.task.placement.constraints = vec![format!("node.id=={node}")];
     let control = host.control();
     control.create_service(&spec).await.unwrap();
-    let tasks = async || control.tasks_of_node(&node).await.unwrap();
+    let tasks = async || control.tasks(TaskScope::Node(node.clone())).await.unwrap();
     until("the task has its node", async || !tasks().await.is_empty()).await;
     let task = tasks().await.remove(0).id;
 

@@ -5,10 +5,11 @@ use futures::StreamExt as _;
 use swarm_model::{
     autolock::{LOCKED, NOT_LOCKED, SecretKey},
     error::Code,
+    requests::ClusterChange,
     types::ClusterSpec,
 };
 use swarm_proto::{
-    client::{ControlClient, Phase, TokenRotation},
+    client::{ControlClient, Phase},
     tls::{Credentials, KEY_FILE, NodeKeys, reseal_key},
 };
 
@@ -26,18 +27,12 @@ fn locked_spec() -> ClusterSpec {
 /// Runs `swarm update --autolock=...` or `swarm unlock-key --rotate`. Repeats it if the leader
 /// wrote the cluster object in between.
 async fn update(control: &ControlClient, autolock: bool, rotate: bool) -> Option<SecretKey> {
-    let rotation = TokenRotation {
-        unlock_key: rotate,
-        ..TokenRotation::default()
-    };
     loop {
         let cluster = control.cluster().await.unwrap();
-        let spec = ClusterSpec {
-            auto_lock_managers: autolock,
-            ..cluster.spec
-        };
-        let version = cluster.meta.version;
-        match control.update_cluster(version, &spec, rotation, None).await {
+        let mut change = ClusterChange::based_on(&cluster);
+        change.spec.auto_lock_managers = autolock;
+        change.rotation.unlock_key = rotate;
+        match control.update_cluster(&change).await {
             Err(error) if error.message == "update out of sequence" => {}
             updated => {
                 updated.unwrap();

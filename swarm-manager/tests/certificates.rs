@@ -9,10 +9,11 @@ use std::sync::{
 use swarm_model::{
     error::{Code, ControlError},
     id::NodeId,
+    requests::ClusterChange,
     types::{Availability, CertificateIssuer, Cluster, Role, RootCa},
 };
 use swarm_proto::{
-    client::{CaClient, ControlClient, SigningRoot, TokenRotation},
+    client::{CaClient, ControlClient, SigningRoot},
     tls::{self, Credentials, Identity, new_csr},
     wire::{
         self,
@@ -52,13 +53,10 @@ async fn try_rotate(
     root: Option<SigningRoot>,
 ) -> Result<(), ControlError> {
     let found = cluster(control).await;
-    let mut spec = found.spec;
-    spec.ca_force_rotate += u64::from(root.is_none());
-    let nothing = TokenRotation::default();
-    control
-        .update_cluster(found.meta.version, &spec, nothing, root)
-        .await
-        .map(drop)
+    let mut change = ClusterChange::based_on(&found);
+    change.spec.ca_force_rotate += u64::from(root.is_none());
+    change.root = root;
+    control.update_cluster(&change).await.map(drop)
 }
 
 /// Number of nodes that the rotation waits for.
@@ -498,15 +496,10 @@ async fn tokens_and_keys_are_never_logged() {
     secrets.push(worker.key_pem.clone());
     let worker = Agent::start(worker, None, &addrs).await;
     let found = cluster(&control).await;
-    let both = TokenRotation {
-        worker: true,
-        manager: true,
-        ..TokenRotation::default()
-    };
-    control
-        .update_cluster(found.meta.version, &found.spec, both, None)
-        .await
-        .unwrap();
+    let mut change = ClusterChange::based_on(&found);
+    change.rotation.worker = true;
+    change.rotation.manager = true;
+    control.update_cluster(&change).await.unwrap();
     note_tokens(&mut secrets).await;
     let stale = token(&control, Role::Worker).await;
     let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
@@ -514,10 +507,8 @@ async fn tokens_and_keys_are_never_logged() {
         cert_pem: found.root_ca.cert_pem.clone(),
         key_pem: key.clone(),
     };
-    let refused = control
-        .update_cluster(found.meta.version, &found.spec, both, Some(given))
-        .await
-        .unwrap_err();
+    change.root = Some(given);
+    let refused = control.update_cluster(&change).await.unwrap_err();
     assert!(
         refused.message.contains("certificate key mismatch"),
         "{refused}"

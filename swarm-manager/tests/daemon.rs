@@ -7,12 +7,13 @@ use swarm_model::{
     assignments::{Assignment, Assignments, tasks},
     error::{Code, Reason},
     logs::query::{LogQuery, LogSource},
-    types::{ClusterSpec, NodeDescription, NodeState, Role, Service, TaskState, TaskStatus},
+    requests::{ClusterChange, TaskScope},
+    types::{ClusterSpec, NodeDescription, NodeState, Role, Service, Task, TaskState, TaskStatus},
 };
 use swarm_proto::{
     client::{
         AgentEvent, CaClient, ControlClient, DispatcherClient, Hello, LogBatch, LogMessage,
-        LogSelector, LogsClient, ManagerEvent, SessionReceiver, SessionSender, TokenRotation,
+        LogSelector, LogsClient, ManagerEvent, SessionReceiver, SessionSender,
     },
     tls::{self, new_csr},
 };
@@ -107,6 +108,11 @@ fn task_count(held: &Assignments) -> usize {
     tasks.count()
 }
 
+async fn tasks_of(control: &ControlClient, service: &Service) -> Vec<Task> {
+    let scope = TaskScope::Service(service.id.clone());
+    control.tasks(scope).await.unwrap()
+}
+
 async fn token(control: &ControlClient, role: Role) -> String {
     let root = control.cluster().await.unwrap().root_ca;
     swarm_model::ca::join_token(&root, role)
@@ -156,15 +162,9 @@ async fn joining_needs_a_valid_token_of_this_clusters_root() {
 
     // A rotated token is refused immediately. The other token stays valid.
     let cluster = control.cluster().await.unwrap();
-    let rotation = TokenRotation {
-        worker: true,
-        unlock_key: false,
-        manager: false,
-    };
-    control
-        .update_cluster(cluster.meta.version, &cluster.spec, rotation, None)
-        .await
-        .unwrap();
+    let mut change = ClusterChange::based_on(&cluster);
+    change.rotation.worker = true;
+    control.update_cluster(&change).await.unwrap();
     assert_eq!(join(&good).await.unwrap_err().code, Code::InvalidArgument);
     let manager_token = token(&control, Role::Manager).await;
     assert_eq!(join(&manager_token).await.unwrap().role, Role::Manager);
@@ -243,7 +243,7 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
     let counts = counts.iter().find(|c| c.service == made.id).unwrap();
     assert_eq!((counts.running, counts.desired), (2, 2));
     let cluster = control.cluster().await.unwrap();
-    let tasks = control.tasks_of_service(&made.id).await.unwrap();
+    let tasks = tasks_of(&control, &made).await;
     assert!(cluster.root_ca.key_pem.is_empty());
     // An update from an old version is refused with Docker's text.
     let stale = control
@@ -263,7 +263,7 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
     let ids = |tasks: &[swarm_model::types::Task]| -> Vec<_> {
         tasks.iter().map(|task| task.id.clone()).collect()
     };
-    let after = control.tasks_of_service(&made.id).await.unwrap();
+    let after = tasks_of(&control, &made).await;
     assert_eq!(ids(&after), ids(&tasks));
     let mut agent = Agent::open(&host, &identity).await;
     agent

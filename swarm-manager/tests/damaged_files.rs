@@ -6,11 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use swarm_model::types::ClusterSpec;
-use swarm_proto::{
-    MANAGER_FAILURE_FILE,
-    client::{Phase, TokenRotation},
-};
+use swarm_model::{requests::ClusterChange, types::ClusterSpec};
+use swarm_proto::{MANAGER_FAILURE_FILE, client::Phase};
 use tempfile::TempDir;
 
 use crate::host::{Host, fixtures::service, until};
@@ -83,11 +80,10 @@ async fn files_of_a_manager(keeps_log: bool) -> Files {
     }
     if keeps_log {
         // Only now, or a second snapshot could be half made when the manager is killed.
-        let mut cluster = host.control().cluster().await.unwrap();
-        cluster.spec.snapshot_interval = 20;
-        let (control, keep) = (host.control(), TokenRotation::default());
-        let updated = control.update_cluster(cluster.meta.version, &cluster.spec, keep, None);
-        updated.await.unwrap();
+        let control = host.control();
+        let mut change = ClusterChange::based_on(&control.cluster().await.unwrap());
+        change.spec.snapshot_interval = 20;
+        control.update_cluster(&change).await.unwrap();
     } else {
         host.force_new_cluster().await.unwrap();
     }

@@ -11,6 +11,7 @@ use futures::future::try_join_all;
 use swarm_model::{
     assignments::{Assignments, tasks},
     error::ControlError,
+    requests::TaskScope,
     types::{NodeDescription, Role, Service, TaskState, TaskStatus},
 };
 use swarm_proto::{
@@ -190,7 +191,10 @@ async fn many_reports_of_an_agent_need_few_writes() {
     }
     let versions = within("running tasks", async {
         loop {
-            let tasks = control.tasks_of_service(&made.id).await.unwrap();
+            let tasks = control
+                .tasks(TaskScope::Service(made.id.clone()))
+                .await
+                .unwrap();
             if tasks
                 .iter()
                 .all(|task| task.status.state == TaskState::Running)

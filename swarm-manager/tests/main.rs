@@ -1,17 +1,13 @@
 //! Tests of the real binary, with a module per subject: a second test binary would only take longer
 //! to link.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::large_futures,
-    reason = "tests and their helpers"
-)]
+#![expect(clippy::unwrap_used, clippy::panic, reason = "tests and their helpers")]
 
 mod agent_calls;
 mod autolock;
 mod backup;
 mod certificates;
+mod control_calls;
 mod daemon;
 mod damaged_files;
 mod distant_managers;

@@ -9,10 +9,11 @@ use std::{
 
 use swarm_model::{
     error::{Code, ControlError, Reason},
+    requests::ClusterChange,
     types::{ClusterSpec, Node, NodeDescription, Reachability, Role},
 };
 use swarm_proto::{
-    client::{ControlClient, DispatcherClient, Hello, ManagerEvent, TokenRotation},
+    client::{ControlClient, DispatcherClient, Hello, ManagerEvent},
     tls,
 };
 
@@ -369,14 +370,10 @@ async fn changed_settings_take_effect_without_a_restart() {
     assert_eq!(welcome.heartbeat_interval, Duration::from_millis(500));
 
     let cluster = control.cluster().await.unwrap();
-    let mut spec = cluster.spec.clone();
-    spec.heartbeat_period = Duration::from_mins(1);
-    spec.snapshot_interval = 20;
-    let keep = TokenRotation::default();
-    control
-        .update_cluster(cluster.meta.version, &spec, keep, None)
-        .await
-        .unwrap();
+    let mut change = ClusterChange::based_on(&cluster);
+    change.spec.heartbeat_period = Duration::from_mins(1);
+    change.spec.snapshot_interval = 20;
+    control.update_cluster(&change).await.unwrap();
     let period = within("the new period", async {
         loop {
             match receiver.next().await.unwrap() {

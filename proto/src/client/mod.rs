@@ -7,12 +7,11 @@ mod control;
 mod local;
 pub mod logs;
 pub mod session;
-mod users;
 
 use std::time::Duration;
 
+pub use swarm_model::ca::SigningRoot;
 use swarm_model::error::{Code, ControlError};
-pub use swarm_model::{ca::SigningRoot, requests::TokenRotation};
 use tonic::{Response, Status, Streaming};
 
 pub use self::{
@@ -29,9 +28,8 @@ pub use agents::{
     AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls, ReplySender, ReplyStream,
 };
 pub use ca::{CaClient, NodeCertificate};
-pub use control::{AUTHOR_KEY, ClusterEvent, ControlClient, ServiceCounts};
+pub use control::{AUTHOR_KEY, ClusterEvent, ControlClient};
 pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};
-pub use users::ApiCertificate;
 
 /// Time limit for a call that waits for a Raft commit at most.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,6 +50,7 @@ pub async fn within<T>(
 
 /// Collects a list that is streamed item by item.
 pub(crate) async fn collect<T: Wire>(
+    limit: Duration,
     call: impl Future<Output = Result<Response<Streaming<T::Message>>, Status>>,
 ) -> Result<Vec<T>, ControlError> {
     let all = async {
@@ -62,7 +61,7 @@ pub(crate) async fn collect<T: Wire>(
         }
         Ok(Response::new(items))
     };
-    within(CALL_TIMEOUT, all)
+    within(limit, all)
         .await?
         .into_iter()
         .map(T::from_wire)

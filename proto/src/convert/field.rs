@@ -5,9 +5,17 @@
 use super::{ConvertError, Wire, from_list, list};
 
 /// A value of a core type that is sent in a field of type `M`.
-pub(super) trait Field<M, Rule>: Sized {
+pub trait Field<M, Rule>: Sized {
+    /// Converts the value for sending.
     fn to_field(&self) -> M;
+
+    /// Converts a received field.
     fn from_field(message: M) -> Result<Self, ConvertError>;
+
+    /// Converts a field that is an argument of a call.
+    fn from_argument(message: M) -> Result<Self, ConvertError> {
+        Self::from_field(message)
+    }
 }
 
 /// Converts a field. An error contains the field's name.
@@ -15,8 +23,14 @@ pub(super) fn read<T: Field<M, Rule>, M, Rule>(name: &str, message: M) -> Result
     T::from_field(message).map_err(|error| error.within(name))
 }
 
+/// Converts an argument of a call. An error contains the argument's name.
+pub fn argument<T: Field<M, Rule>, M, Rule>(name: &str, message: M) -> Result<T, ConvertError> {
+    T::from_argument(message).map_err(|error| error.within(name))
+}
+
 /// The rule for a number, text or enum that is always present.
-pub(super) enum Value {}
+#[derive(Debug)]
+pub enum Value {}
 
 impl<T: Wire> Field<T::Message, Value> for T {
     fn to_field(&self) -> T::Message {
@@ -30,7 +44,8 @@ impl<T: Wire> Field<T::Message, Value> for T {
 
 /// The rule for a message that the core type always contains. If it is missing, the sender does not
 /// know the field yet, and it is read as an empty message.
-pub(super) enum Part {}
+#[derive(Debug)]
+pub enum Part {}
 
 impl<T: Wire<Message: prost::Message + Default>> Field<Option<T::Message>, Part> for T {
     fn to_field(&self) -> Option<T::Message> {
@@ -40,14 +55,20 @@ impl<T: Wire<Message: prost::Message + Default>> Field<Option<T::Message>, Part>
     fn from_field(message: Option<T::Message>) -> Result<Self, ConvertError> {
         T::from_wire(message.unwrap_or_default())
     }
+
+    /// A missing specification is refused: an empty one would replace that of an object.
+    fn from_argument(message: Option<T::Message>) -> Result<Self, ConvertError> {
+        message.ok_or(ConvertError::Missing).and_then(T::from_wire)
+    }
 }
 
 /// The type of a `oneof`. It must be present, because an unknown variant is read as a missing
 /// value.
-pub(super) trait Choice {}
+pub trait Choice {}
 
 /// The rule for a [`Choice`].
-pub(super) enum Chosen {}
+#[derive(Debug)]
+pub enum Chosen {}
 
 impl<T: Wire<Message: Choice>> Field<Option<T::Message>, Chosen> for T {
     fn to_field(&self) -> Option<T::Message> {
@@ -60,7 +81,8 @@ impl<T: Wire<Message: Choice>> Field<Option<T::Message>, Chosen> for T {
 }
 
 /// The rule for a value that can be absent in both types.
-pub(super) enum Optional {}
+#[derive(Debug)]
+pub enum Optional {}
 
 impl<T: Wire> Field<Option<T::Message>, Optional> for Option<T> {
     fn to_field(&self) -> Option<T::Message> {
@@ -73,13 +95,14 @@ impl<T: Wire> Field<Option<T::Message>, Optional> for Option<T> {
 }
 
 /// Types whose empty value means "none" in a message.
-pub(super) trait Emptiable: Default + PartialEq {}
+pub trait Emptiable: Default + PartialEq {}
 
 impl Emptiable for String {}
 impl Emptiable for Vec<u8> {}
 
 /// The rule for an [`Emptiable`] value.
-pub(super) enum EmptyIsNone {}
+#[derive(Debug)]
+pub enum EmptyIsNone {}
 
 impl<T: Wire<Message: Emptiable>> Field<T::Message, EmptyIsNone> for Option<T> {
     fn to_field(&self) -> T::Message {
@@ -93,7 +116,8 @@ impl<T: Wire<Message: Emptiable>> Field<T::Message, EmptyIsNone> for Option<T> {
 }
 
 /// The rule for a list.
-pub(super) enum List {}
+#[derive(Debug)]
+pub enum List {}
 
 impl<T: Wire> Field<Vec<T::Message>, List> for Vec<T> {
     fn to_field(&self) -> Vec<T::Message> {

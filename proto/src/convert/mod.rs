@@ -6,7 +6,8 @@
 //! read as its default, and a field that the receiver does not know is ignored. A value that a core
 //! type cannot represent is refused, and the error contains the path of the field.
 
-mod field;
+mod control;
+pub mod field;
 mod mount;
 mod scalar;
 #[cfg(test)]

@@ -7,6 +7,7 @@ use swarm_model::{
     assignments::{Assignment, AssignmentKey, AttachRequest},
     autolock::ManagerLock,
     id::NodeId,
+    requests::ServiceCounts,
     types::{
         Cluster, Network, Node, PortConfig, Service, ServiceSpec, StoredFile, Task, TaskSpec,
         TaskState,
@@ -17,7 +18,7 @@ use swarm_samples::distinct_samples;
 use super::*;
 use crate::client::{
     AgentEvent, ClusterEvent, InitRequest, Initialized, LogBatch, LogSubscription, ManagerInfo,
-    ManagerState, NodeCertificate, ServiceCounts, Trust, Welcome, logs::LogPublication,
+    ManagerState, NodeCertificate, Trust, Welcome, logs::LogPublication,
 };
 
 /// Converts a core value to a message, encodes it, and converts it back.

@@ -17,7 +17,7 @@
 //! | `state`, `preconditions` | what handlers extract; checks of the membership |
 //! | `http` | requests, responses and errors |
 //! | `host` | the traits of this node |
-//! | `control_plane` | the trait of the cluster |
+//! | `control_plane` | the traits of the cluster |
 #![forbid(unsafe_code)]
 
 mod access;
@@ -35,9 +35,7 @@ mod state;
 mod tls;
 
 pub use access::{Role, Route, audit::TARGET as AUDIT_TARGET, current_author};
-pub use control_plane::{
-    ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
-};
+pub use control_plane::{ControlCalls, ControlPlane, LogSelector, LogStream, ServerIdentity};
 pub use host::{
     AttachSession, Bans, Builder, BuiltImage, CommandLine, Containers, ExecSession, FileStream,
     Host, HostError, HostInit, HostJoin, HostRestore, Images, ImportSource, Lifecycle, Networks,

@@ -25,7 +25,7 @@ use swarm_api::{
     },
 };
 use swarm_model::{
-    requests::{Problem, ProblemKind},
+    requests::{Problem, ProblemKind, TaskScope},
     time::Timestamp,
     types::{FileKind, Service, ServiceMode, Volume},
 };
@@ -33,9 +33,9 @@ use tokio::{net::TcpListener, sync::Mutex};
 
 use crate::http::request::now;
 use crate::{
-    Api, HostError, TaskScope,
+    Api, HostError,
     http::error::ApiError,
-    routes::{current_problems, system::from_containerd},
+    routes::{current_problems, service_statuses, system::from_containerd},
 };
 
 /// The label by which Docker's containers name their service.
@@ -122,14 +122,12 @@ async fn add_swarm(
 ) -> Vec<(&'static str, bool)> {
     let is_serving = membership.control_available;
     let is_manager = is_serving || membership.manager;
-    let (view, objects, findings) = tokio::join!(
+    let (swarm, objects, findings) = tokio::join!(
         OptionFuture::from(is_serving.then(|| api.control.cluster())),
         OptionFuture::from(is_serving.then_some(cluster(api, membership, metrics))),
         OptionFuture::from(is_manager.then(|| current_problems(api))),
     );
-    let swarm_id = view
-        .and_then(Result::ok)
-        .map(|it| it.cluster.id.to_string());
+    let swarm_id = swarm.and_then(Result::ok).map(|swarm| swarm.id.to_string());
     add_node(membership, swarm_id.unwrap_or_default(), metrics);
     let problems = findings.map(|found| {
         found.map(|it| {
@@ -310,7 +308,7 @@ async fn cluster(
             count,
         );
     }
-    let counts = api.control.service_counts().await?;
+    let counts = service_statuses(api).await?;
     let count = |service: &Service| counts.get(&service.id).copied().unwrap_or_default();
     add_services(&services, count, metrics);
     Ok(())

@@ -1,7 +1,7 @@
-//! The agent's side of the Engine API. `cluster` implements `ControlPlane` through this host's
-//! manager. `swarm`, `containers`, `lifecycle`, `images`, `volumes`, `networks` and `system` each
-//! implement the trait of that name for [`LocalHost`]. `admin` serves root's commands on a socket
-//! of its own.
+//! The agent's side of the Engine API. `control_plane` implements `ControlPlane` through this
+//! host's manager. `swarm`, `containers`, `lifecycle`, `images`, `volumes`, `networks` and `system`
+//! each implement the trait of that name for [`LocalHost`]. `admin` serves root's commands on a
+//! socket of its own.
 
 pub(crate) mod admin;
 mod bans;
@@ -22,7 +22,7 @@ mod volumes;
 
 use std::{convert::Infallible, future::pending, io, sync::Arc};
 
-use control_plane::Cluster;
+use control_plane::LocalManager;
 pub(crate) use local_host::LocalHost;
 pub(crate) use plugins::Installed;
 use swarm_agent_engine_api::Api;
@@ -47,6 +47,6 @@ pub(crate) async fn serve_metrics(api: Api, listener: Option<TcpListener>) -> io
 /// The state of the Engine API and of the metrics. An agent has one.
 pub(crate) fn api(host: LocalHost) -> Api {
     swarm_loops::spawn("pending-bans", host.clone().follow_pending_bans());
-    let control = Arc::new(Cluster::new(Arc::clone(&host.member)));
+    let control = Arc::new(LocalManager::new(Arc::clone(&host.member)));
     Api::new(control, Arc::new(host.clone()), builder::new(host))
 }

@@ -23,6 +23,13 @@ pub enum BackupChange {
     Finish,
 }
 
+/// The reply to a [`BackupChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupChanged {
+    /// The number of a new restore, or else that of the last run that has begun.
+    pub number: u64,
+}
+
 /// The state of the backups and the restores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupReport {

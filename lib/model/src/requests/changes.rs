@@ -5,7 +5,36 @@ use core::{net::Ipv4Addr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::NetworkId;
+use crate::{
+    ca::SigningRoot,
+    id::{NetworkId, NodeId, ServiceId},
+    types::{Cluster, ClusterSpec, Version},
+};
+
+/// A change of the cluster's settings, tokens or root.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterChange {
+    /// The version that the change is based on.
+    pub version: Version,
+    /// The new settings.
+    pub spec: ClusterSpec,
+    /// The secrets to replace.
+    pub rotation: TokenRotation,
+    /// The root to rotate to. It does not become part of the settings.
+    pub root: Option<SigningRoot>,
+}
+
+impl ClusterChange {
+    /// The change that leaves `cluster` as it is.
+    pub fn based_on(cluster: &Cluster) -> Self {
+        Self {
+            version: cluster.meta.version,
+            spec: cluster.spec.clone(),
+            rotation: TokenRotation::default(),
+            root: None,
+        }
+    }
+}
 
 /// Which secrets to replace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,6 +45,17 @@ pub struct TokenRotation {
     pub manager: bool,
     /// The key that unlocks managers, if they are locked.
     pub unlock_key: bool,
+}
+
+/// Which tasks to list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TaskScope {
+    /// All of them.
+    All,
+    /// Those of a service.
+    Service(ServiceId),
+    /// Those placed on a node.
+    Node(NodeId),
 }
 
 /// A change of a volume's home. Nodes are named as users name them.

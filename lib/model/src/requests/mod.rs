@@ -2,6 +2,7 @@
 //! that an agent applies, too. The leader's `control` turns requests into transactions.
 
 mod backup;
+pub mod calls;
 mod changes;
 mod clock_skew;
 mod deployment;
@@ -13,8 +14,10 @@ mod public_error;
 mod replies;
 mod store_errors;
 
-pub use backup::{BackupActivity, BackupChange, BackupReport, BackupRow, UncoveredMount};
-pub use changes::{Leftover, REJOIN_GRACE, TokenRotation, VolumeChange};
+pub use backup::{
+    BackupActivity, BackupChange, BackupChanged, BackupReport, BackupRow, UncoveredMount,
+};
+pub use changes::{ClusterChange, Leftover, REJOIN_GRACE, TaskScope, TokenRotation, VolumeChange};
 pub use clock_skew::{ClockMonitor, ClockSkew, check_clock};
 pub use deployment::{
     DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, PlanAction, PlanKind,
@@ -26,7 +29,7 @@ pub use port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use problem::{Findings, ManagerFinding, Problem, ProblemKind, SwarmCounts};
 pub use public_error::public_error;
 pub use replies::{
-    Grant, PlacedTasks, PlannedMove, Preview, RebalancePlan, RefusedNodes, RotatedService,
-    Rotation, SecretReply, StayingService,
+    ApiCertificate, Grant, PlacedTasks, PlannedMove, Preview, RebalancePlan, RefusedNodes,
+    RotatedService, Rotation, SecretReply, ServiceCounts, StayingService,
 };
 pub use store_errors::{LOSS_OF_QUORUM, last_manager};

@@ -2,6 +2,8 @@
 
 use alloc::{string::String, vec::Vec};
 
+use serde::Deserialize;
+
 use crate::agent_call::PluginFailure;
 use crate::{
     id::{FileId, ServiceId},
@@ -22,6 +24,28 @@ pub struct Grant {
     pub allows_logs: bool,
     /// From then on the user is refused.
     pub expires_at: Timestamp,
+}
+
+/// The certificate of a user or of a TLS port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApiCertificate {
+    /// The certificate, PEM.
+    pub cert_pem: String,
+    /// The users' root, PEM.
+    pub ca_pem: String,
+}
+
+/// Task counts of a service, as `service ls` shows them.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct ServiceCounts {
+    /// The service.
+    pub service: ServiceId,
+    /// Tasks that run and should run.
+    pub running: u64,
+    /// Tasks that should run.
+    pub desired: u64,
+    /// Tasks that ended with exit code 0.
+    pub completed: u64,
 }
 
 /// Where the tasks of a service would run.

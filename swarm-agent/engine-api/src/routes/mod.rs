@@ -34,7 +34,9 @@ use swarm_api::{
     },
 };
 
-pub(crate) use self::swarm::problems::current as current_problems;
+pub(crate) use self::swarm::{
+    problems::current as current_problems, services::statuses as service_statuses,
+};
 use crate::{
     Api, Route,
     access::{

@@ -18,13 +18,13 @@ use swarm_model::{
     error::Code,
     labels::review,
     local_networks::{NetworkRecord, find_config},
-    requests::find_network_among,
+    requests::{TaskScope, find_network_among},
     types::Network,
 };
 
 use super::system::from_containerd;
 use crate::{
-    Api, TaskScope,
+    Api,
     access::{
         Audit::{Changes, Reads},
         Permission::{Admin, Redacted},
@@ -158,7 +158,13 @@ async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
                 now(),
             )?;
         // A service may have got it in the meantime.
-        if wanted && api.control.remove_network(&network.id).await.is_ok() {
+        if wanted
+            && api
+                .control
+                .remove_network(network.id.as_str())
+                .await
+                .is_ok()
+        {
             let removed = pruned.networks_deleted.get_or_insert_default();
             removed.push(annotations.name.clone());
         }
@@ -264,14 +270,14 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let mut warnings = review::network_warnings(&spec.annotations, &services);
     warnings.extend(network::warnings(&spec));
     warnings.extend(overlap_warning(&api, &spec).await);
-    let created_id = api.control.create_network(spec).await;
-    let id = created_id.map_err(|error| {
+    let stored = api.control.create_network(&spec).await;
+    let stored = stored.map_err(|error| {
         match (error.code, error.reason) {
             (Code::AlreadyExists, None) => taken(),
             (_, _) => error.into(), // a second ingress network has another text
         }
     })?;
-    reply_created(id.to_string(), &name, &warnings)
+    reply_created(stored.id.to_string(), &name, &warnings)
 }
 
 /// The specification of a new network of the swarm, after the checks that only this node can make.
@@ -362,7 +368,7 @@ async fn remove_local(api: &Api, network: &NetworkRecord) -> Result<(), ApiError
         let text = format!("{name} is a pre-defined network and cannot be removed");
         return Err(HttpError::new(403, text).into());
     }
-    api.networks.remove_network(&network.id).await?;
+    api.networks.remove_network(network.id.as_str()).await?;
     publish(
         api,
         "destroy",
@@ -400,7 +406,7 @@ async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult
             Ok(network) => {
                 let name = &network.spec.annotations.name;
                 audit::found(Subject::Network, network.id.as_str(), name);
-                api.control.remove_network(&network.id).await?;
+                api.control.remove_network(network.id.as_str()).await?;
                 return empty(StatusCode::NO_CONTENT);
             }
             Err(error) if error.code == Code::NotFound => {}

@@ -132,7 +132,7 @@ pub(crate) async fn from_containerd<T>(
 }
 
 async fn cluster_facts(api: &Api) -> Result<ClusterFacts, ControlError> {
-    let view = api.control.cluster().await?;
+    let view = api.control.cluster_view().await?;
     let nodes = api.control.nodes().await?;
     Ok(ClusterFacts {
         cluster: ClusterInfo::from_core(&view),

@@ -17,11 +17,12 @@ use swarm_api::{
 use swarm_model::{
     autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
     error::{Code, ControlError},
+    requests::{ClusterChange, TokenRotation},
     types::{self, Availability},
 };
 
 use crate::{
-    Api, HostError, HostInit, HostJoin, TokenRotation,
+    Api, HostError, HostInit, HostJoin,
     access::audit,
     http::{
         error::ApiError,
@@ -33,7 +34,7 @@ use crate::{
 
 pub(crate) async fn inspect(State(api): State<Api>) -> HandlerResult {
     manager(&api).await?;
-    ok(&Swarm::from_core(&api.control.cluster().await?))
+    ok(&Swarm::from_core(&api.control.cluster_view().await?))
 }
 
 /// Reads an availability; without one a node is active.
@@ -140,7 +141,7 @@ pub(crate) async fn update(
     let version = object_version(&query, "swarm")?;
     let spec: ClusterSpec = json::parse(&body)?;
     manager(&api).await?;
-    let mut view = api.control.cluster().await?;
+    let mut view = api.control.cluster_view().await?;
     let rotation = TokenRotation {
         worker: flag(&query, "rotateWorkerToken"),
         manager: flag(&query, "rotateManagerToken"),
@@ -161,9 +162,14 @@ pub(crate) async fn update(
     let replaced = replaced.into_iter().filter(|(is_replaced, _)| *is_replaced);
     fields.extend(replaced.map(|(_, name)| name.to_owned()));
     audit::fields(&fields);
-    api.control
-        .update_cluster(version, spec, rotation, root)
-        .await?;
+
+    let change = ClusterChange {
+        version,
+        spec,
+        rotation,
+        root,
+    };
+    api.control.update_cluster(&change).await?;
     empty(StatusCode::OK)
 }
 

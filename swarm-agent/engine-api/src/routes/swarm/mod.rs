@@ -17,7 +17,7 @@ mod off_site;
 mod plan;
 pub(super) mod problems;
 mod secrets_configs;
-mod services;
+pub(super) mod services;
 mod stats;
 mod tasks;
 mod users;

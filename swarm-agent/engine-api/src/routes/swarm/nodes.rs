@@ -57,7 +57,7 @@ pub(crate) async fn update(
         &Node::from_core(&node).spec,
     ));
     let warnings = review::warnings(Kind::Node, &spec.annotations.labels);
-    api.control.update_node(&node.id, version, spec).await?;
+    api.control.update_node(&node.id, version, &spec).await?;
     labels::log(&format!("node {}", node.id), &warnings);
     empty(StatusCode::OK)
 }
@@ -70,7 +70,7 @@ pub(crate) async fn remove(
     manager(&api).await?;
     let node = node(&api, &id).await?;
     api.control
-        .remove_node(&node.id, flag(&query, "force"))
+        .remove_node(node.id.as_str(), flag(&query, "force"))
         .await?;
     empty(StatusCode::OK)
 }

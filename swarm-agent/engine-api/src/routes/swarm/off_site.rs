@@ -76,7 +76,7 @@ pub(crate) async fn snapshots(State(api): State<Api>, Path(name): Path<String>) 
 
 async fn change(api: &Api, change: BackupChange) -> HandlerResult {
     lookup::manager(api).await?;
-    let number = api.control.change_backups(change).await?;
+    let number = api.control.change_backups(&change).await?.number;
     ok(&Accepted { number })
 }
 

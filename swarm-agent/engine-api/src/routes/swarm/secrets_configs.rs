@@ -11,7 +11,7 @@ use swarm_api::{
     logs::flag,
     swarm::secret_config::{File, FileContent, FileCreated, FileRotation, FileSpec, KEEP_CONTENT},
 };
-use swarm_model::types::FileKind;
+use swarm_model::types::{self, FileKind};
 
 use crate::{
     Api, Role,
@@ -71,9 +71,9 @@ pub(crate) async fn create(
     manager(&api).await?;
     let spec = FileSpec::from_json(&body)?;
     audit::named(&spec.annotations.name);
-    let id = api.control.create_file(kind, spec);
+    let file = api.control.create_file(kind, &spec).await?;
     created(&FileCreated {
-        id: id.await?.to_string(),
+        id: file.id.to_string(),
     })
 }
 
@@ -100,7 +100,7 @@ pub(crate) async fn update(
     let keep_content = flag(&query, KEEP_CONTENT);
     let updated = api
         .control
-        .update_file(kind, &current.id, version, spec, keep_content);
+        .update_file(kind, &current.id, version, &spec, keep_content);
     updated.await?;
     // Only the leader can compare the content of a secret. Other content is another version.
     let named = api.control.file(kind, current.lineage().1).await;
@@ -119,9 +119,12 @@ pub(crate) async fn rotate(
 ) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     manager(&api).await?;
-    let data = FileContent::from_json(&body)?;
+    let content = types::FileSpec {
+        data: FileContent::from_json(&body)?,
+        ..types::FileSpec::default()
+    };
     lookup::file(&api, kind, &id).await?;
-    let rotation = api.control.rotate_file(kind, &id, data).await?;
+    let rotation = api.control.rotate_file(kind, &id, &content).await?;
     if rotation.is_new {
         audit::fields(&[CONTENT.to_owned()]);
     }
@@ -135,6 +138,6 @@ pub(crate) async fn remove(
 ) -> HandlerResult {
     manager(&api).await?;
     let id = lookup::file(&api, kind, &id).await?.id;
-    api.control.remove_file(kind, &id).await?;
+    api.control.remove_file(kind, id.as_str()).await?;
     empty(StatusCode::NO_CONTENT)
 }

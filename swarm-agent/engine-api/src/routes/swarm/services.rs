@@ -1,5 +1,7 @@
 //! `/services`.
 
+use std::collections::BTreeMap;
+
 use axum::{
     Extension,
     extract::{Path, Request, State},
@@ -10,11 +12,13 @@ use swarm_api::{
     logs::{LogOptions, flag},
     swarm::{
         extensions::rebalance::{DRY_RUN, RebalancePlan, RebalanceRequest},
-        service::{Service, ServiceCreated, ServicePreview, ServiceUpdated},
+        service::{Service, ServiceCreated, ServicePreview, ServiceStatus, ServiceUpdated},
         service_spec::ServiceSpec,
     },
 };
 use swarm_model::{
+    error::ControlError,
+    id::ServiceId,
     labels::{cron, ingress_address::host_port_warning, review},
     requests::port_warnings,
     types,
@@ -49,7 +53,7 @@ pub(crate) async fn list(
     manager(&api).await?;
     let services = api.control.services().await?;
     let counts = if flag(&query, "status") {
-        Some(api.control.service_counts().await?)
+        Some(statuses(&api).await?)
     } else {
         None
     };
@@ -64,6 +68,22 @@ pub(crate) async fn list(
         })
         .collect();
     ok(&listed)
+}
+
+/// The task counts of all services, in Docker's form.
+pub(crate) async fn statuses(
+    api: &Api,
+) -> Result<BTreeMap<ServiceId, ServiceStatus>, ControlError> {
+    let counts = api.control.service_counts().await?;
+    let statuses = counts.into_iter().map(|counts| {
+        let status = ServiceStatus {
+            running_tasks: counts.running,
+            desired_tasks: counts.desired,
+            completed_tasks: counts.completed,
+        };
+        (counts.service, status)
+    });
+    Ok(statuses.collect())
 }
 
 pub(crate) async fn inspect(
@@ -114,7 +134,7 @@ async fn new_spec(
 /// Where the tasks of a service would run. The body is that of a request to create it.
 pub(crate) async fn preview(State(api): State<Api>, request: Request) -> HandlerResult {
     let (spec, _) = new_spec(&api, request).await?;
-    let preview = api.control.preview_service(spec).await?;
+    let preview = api.control.preview_service(&spec).await?;
     ok(&ServicePreview::from_core(&preview))
 }
 
@@ -142,9 +162,9 @@ pub(crate) async fn rebalance(
 pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let (spec, of_request) = new_spec(&api, request).await?;
     let warnings = warnings(&api, &spec, of_request).await?;
-    let id = api.control.create_service(spec).await?;
+    let service = api.control.create_service(&spec).await?;
     created(&ServiceCreated {
-        id: id.to_string(),
+        id: service.id.to_string(),
         warnings,
     })
 }
@@ -168,7 +188,7 @@ pub(super) async fn warnings(
     warnings.extend(port_warnings(spec, &nodes));
     let mut ports = spec.endpoint.iter().flat_map(|it| &it.ports);
     if ports.any(|it| it.publish_mode == types::PublishMode::Host) {
-        let swarm = api.control.cluster().await?.cluster;
+        let swarm = api.control.cluster().await?;
         warnings.extend(host_port_warning(&swarm.spec.annotations.labels, spec));
     }
     if has_volumes {
@@ -185,7 +205,7 @@ async fn volume_warnings(
     let Ok(volumes) = api.control.volumes().await else {
         return Ok(Vec::new());
     };
-    let swarm = api.control.cluster().await?.cluster;
+    let swarm = api.control.cluster().await?;
     Ok(service_warnings(spec, &swarm, &volumes, nodes))
 }
 
@@ -231,7 +251,7 @@ pub(crate) async fn update(
     let warnings = warnings(&api, &spec, of_request).await?;
     audit::fields(&release::changed(&current.spec, &spec));
     api.control
-        .update_service(&current.id, version, spec, rollback)
+        .update_service(&current.id, version, &spec, rollback)
         .await?;
     ok(&ServiceUpdated { warnings })
 }
@@ -269,14 +289,14 @@ pub(crate) async fn check_update(
 pub(crate) async fn wake(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     manager(&api).await?;
     let service = lookup::service(&api, &id).await?;
-    api.control.wake_service(&service.id).await?;
+    api.control.wake_service(service.id.as_str()).await?;
     empty(StatusCode::NO_CONTENT)
 }
 
 pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     manager(&api).await?;
     let service = lookup::service(&api, &id).await?;
-    api.control.remove_service(&service.id).await?;
+    api.control.remove_service(service.id.as_str()).await?;
     empty(StatusCode::OK)
 }
 

@@ -13,12 +13,12 @@ use swarm_api::{
 };
 use swarm_model::{
     id::{NodeId, ServiceId},
-    requests::public_error,
+    requests::{TaskScope, public_error},
     types,
 };
 
 use crate::{
-    Api, LogSelector, TaskScope,
+    Api, LogSelector,
     access::Caller,
     http::{
         error::ApiError,

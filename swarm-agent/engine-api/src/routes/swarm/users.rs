@@ -50,14 +50,13 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
             "this manager has no TLS port: start the agent of a manager with --tls-addr 0.0.0.0:{DEFAULT_PORT}"
         ));
     }
-    let name = spec.name.clone();
-    let signed = api.control.create_user(spec, request.certificate_request);
-    let (certificate, root_certificate) = signed.await?;
+    let csr_pem = request.certificate_request;
+    let signed = api.control.create_user(&spec, &csr_pem).await?;
     created(&UserCreated {
-        name,
+        name: spec.name,
         host,
-        certificate,
-        root_certificate,
+        certificate: signed.cert_pem,
+        root_certificate: signed.ca_pem,
         warnings,
     })
 }

@@ -94,7 +94,7 @@ pub(crate) async fn inspect(State(api): State<Api>, Path(name): Path<String>) ->
 
 async fn change(api: &Api, name: &str, change: VolumeChange) -> HandlerResult {
     audit::named(name);
-    let volume = api.control.change_volume(name, change).await?;
+    let volume = api.control.change_volume(name, &change).await?;
     ok(&VolumeHome::from_core(&volume, &api.control.nodes().await?))
 }
 
@@ -157,7 +157,7 @@ pub(crate) async fn adopt(
         .decide(&found)
         .map_err(|refusal| HttpError::new(409, refusal))?;
     audit::named(&name);
-    let mut home = VolumeHome::from_core(&api.control.change_volume(&name, change).await?, &nodes);
+    let mut home = VolumeHome::from_core(&api.control.change_volume(&name, &change).await?, &nodes);
     if home.message.is_empty() {
         home.message = warning;
     }

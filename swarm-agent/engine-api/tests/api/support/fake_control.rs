@@ -1,22 +1,17 @@
 //! The cluster in memory, with the lookups and refusals of the real one as far as the tests need
 //! them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use swarm_agent_engine_api::{
-    ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
-};
+use swarm_agent_engine_api::{ControlPlane, LogSelector, LogStream, ServerIdentity};
 use swarm_api::{
     logs::LogQuery,
-    swarm::{
-        cluster::{ClusterView, JoinTokens, SigningRoot},
-        service::ServiceStatus,
-    },
+    swarm::cluster::{ClusterView, JoinTokens},
     system::events::Event,
 };
 use swarm_manager_core::control;
@@ -24,15 +19,13 @@ use swarm_model::{
     agent_call::{AgentRequest, Reply},
     autolock::SecretKey,
     error::{Code, ControlError, Reason},
-    id::{FileId, NetworkId, NodeId, ServiceId},
-    requests::{Deployment, DeploymentPlan, PlacedTasks, Preview},
-    types::{
-        ClusterSpec, FileData, FileKind, FileSpec, JobStatus, Network, NetworkSpec, Node, NodeSpec,
-        Role, Service, ServiceMode, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
-    },
+    id::NetworkId,
+    requests::{PlacedTasks, calls::prelude::*, find_file},
+    types::{JobStatus, Role, ServiceMode},
 };
 
 use super::{
+    fake_calls::FakeCalls,
     lookups::{Result, check, find},
     world::{MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls},
 };
@@ -54,46 +47,29 @@ impl FakeControl {
 }
 
 #[async_trait]
-impl ControlPlane for FakeControl {
-    async fn cluster(&self) -> Result<ClusterView> {
-        Ok(ClusterView {
-            cluster: self.0.lock().cluster.clone().unwrap(),
-            join_tokens: JoinTokens {
-                worker: WORKER_TOKEN.to_owned(),
-                manager: MANAGER_TOKEN.to_owned(),
-            },
-            tls: tls(),
-        })
+impl FakeCalls for FakeControl {
+    async fn cluster(&self) -> Result<Cluster> {
+        Ok(self.0.lock().cluster.clone().unwrap())
     }
 
-    async fn update_cluster(
-        &self,
-        version: Version,
-        spec: ClusterSpec,
-        rotation: TokenRotation,
-        root: Option<SigningRoot>,
-    ) -> Result<()> {
+    async fn update_cluster(&self, change: &ClusterChange) -> Result<Cluster> {
         let mut state = self.0.lock();
-        let root = root.map_or("", |_| " with a root");
-        state
-            .asked
-            .push(format!("update cluster {rotation:?}{root}"));
+        let root = change.root.as_ref().map_or("", |_| " with a root");
+        let request = format!("update cluster {:?}{root}", change.rotation);
+        state.asked.push(request);
         let earlier = state.cluster.as_ref().unwrap().meta;
-        check(version, earlier.version)?;
+        check(change.version, earlier.version)?;
+
         let meta = state.written(Some(earlier));
         let cluster = state.cluster.as_mut().unwrap();
-        cluster.spec = spec;
+        cluster.spec = change.spec.clone();
         cluster.meta = meta;
-        Ok(())
+        Ok(cluster.clone())
     }
 
-    async fn change_data_path_port(&self, port: u16) -> Result<()> {
+    async fn change_data_path_port(&self, port: u16) -> Result<Cluster> {
         self.0.lock().cluster.as_mut().unwrap().data_path_port = port;
-        Ok(())
-    }
-
-    async fn unlock_key(&self) -> Result<Option<SecretKey>> {
-        Ok(self.0.lock().unlock_key.clone())
+        self.cluster().await
     }
 
     async fn nodes(&self) -> Result<Vec<Node>> {
@@ -113,7 +89,7 @@ impl ControlPlane for FakeControl {
         .cloned()
     }
 
-    async fn update_node(&self, id: &NodeId, version: Version, spec: NodeSpec) -> Result<()> {
+    async fn update_node(&self, id: &NodeId, version: Version, spec: &NodeSpec) -> Result<Node> {
         let mut state = self.0.lock();
         let current = state.nodes[id].clone();
         check(version, current.meta.version)?;
@@ -123,26 +99,23 @@ impl ControlPlane for FakeControl {
                 "attempting to demote the last manager of the swarm",
             ));
         }
-        let meta = state.written(Some(current.meta));
-        state.nodes.insert(
-            id.clone(),
-            Node {
-                spec,
-                meta,
-                ..current
-            },
-        );
-        Ok(())
+        let node = Node {
+            spec: spec.clone(),
+            meta: state.written(Some(current.meta)),
+            ..current
+        };
+        state.nodes.insert(id.clone(), node.clone());
+        Ok(node)
     }
 
-    async fn remove_node(&self, id: &NodeId, force: bool) -> Result<()> {
+    async fn remove_node(&self, id: &str, force: bool) -> Result<()> {
         if !force {
             return Err(ControlError::new(
                 Code::FailedPrecondition,
                 format!("node {id} is not down and can't be removed"),
             ));
         }
-        self.0.lock().nodes.remove(id);
+        self.0.lock().nodes.remove(&id.parse::<NodeId>().unwrap());
         Ok(())
     }
 
@@ -150,22 +123,22 @@ impl ControlPlane for FakeControl {
         Ok(self.0.lock().services.values().cloned().collect())
     }
 
-    async fn service_counts(&self) -> Result<BTreeMap<ServiceId, ServiceStatus>> {
+    async fn service_counts(&self) -> Result<Vec<ServiceCounts>> {
         let state = self.0.lock();
         let count = |service: &Service| {
             let of_service = |task: &&Task| task.service == service.id;
             let running = state.tasks.values().filter(of_service).count();
-            let desired_tasks = match service.spec.mode {
+            let desired = match service.spec.mode {
                 ServiceMode::Replicated { replicas } => replicas,
                 ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
                 ServiceMode::Global | ServiceMode::GlobalJob => 1,
             };
-            let status = ServiceStatus {
-                running_tasks: u64::try_from(running).unwrap(),
-                desired_tasks,
-                completed_tasks: 0,
-            };
-            (service.id.clone(), status)
+            ServiceCounts {
+                service: service.id.clone(),
+                running: u64::try_from(running).unwrap(),
+                desired,
+                completed: 0,
+            }
         };
         Ok(state.services.values().map(count).collect())
     }
@@ -174,7 +147,7 @@ impl ControlPlane for FakeControl {
         Self::service_in(&self.0.lock(), reference)
     }
 
-    async fn preview_service(&self, spec: ServiceSpec) -> Result<Preview> {
+    async fn preview_service(&self, spec: &ServiceSpec) -> Result<Preview> {
         let state = self.0.lock();
         let nodes = state
             .nodes
@@ -213,7 +186,7 @@ impl ControlPlane for FakeControl {
         ))
     }
 
-    async fn create_service(&self, spec: ServiceSpec) -> Result<ServiceId> {
+    async fn create_service(&self, spec: &ServiceSpec) -> Result<Service> {
         let mut state = self.0.lock();
         let name = &spec.annotations.name;
         if state
@@ -231,7 +204,7 @@ impl ControlPlane for FakeControl {
             id: state.new_id().parse().unwrap(),
             meta,
             job_status: spec.mode.is_job().then(JobStatus::default),
-            spec,
+            spec: spec.clone(),
             spec_version: 1,
             ..Service::default()
         };
@@ -239,16 +212,16 @@ impl ControlPlane for FakeControl {
         let id = service.id.clone();
         state.services.insert(id.clone(), service);
         state.reconcile(&id);
-        Ok(id)
+        Ok(state.services[&id].clone())
     }
 
     async fn update_service(
         &self,
         id: &ServiceId,
         version: Version,
-        spec: ServiceSpec,
+        spec: &ServiceSpec,
         rollback: bool,
-    ) -> Result<()> {
+    ) -> Result<Service> {
         let mut state = self.0.lock();
         let current = state.services[id].clone();
         check(version, current.meta.version)?;
@@ -260,7 +233,7 @@ impl ControlPlane for FakeControl {
                 )
             })?
         } else {
-            spec
+            spec.clone()
         };
         let same_tasks = spec.task == current.spec.task && spec.endpoint == current.spec.endpoint;
         let mut service = Service {
@@ -273,28 +246,25 @@ impl ControlPlane for FakeControl {
         service.endpoint = Some(State::endpoint(&service));
         state.services.insert(id.clone(), service);
         state.reconcile(id);
-        Ok(())
+        Ok(state.services[id].clone())
     }
 
     /// No service of the fake sleeps.
-    async fn wake_service(&self, _: &ServiceId) -> Result<()> {
+    async fn wake_service(&self, _: &str) -> Result<()> {
         Ok(())
     }
 
     /// No task of the fake moves.
-    async fn rebalance_services(
-        &self,
-        references: &[String],
-        _: bool,
-    ) -> Result<swarm_model::requests::RebalancePlan> {
+    async fn rebalance_services(&self, references: &[String], _: bool) -> Result<RebalancePlan> {
         let state = self.0.lock();
         for reference in references {
             Self::service_in(&state, reference)?;
         }
-        Ok(swarm_model::requests::RebalancePlan::default())
+        Ok(RebalancePlan::default())
     }
 
-    async fn remove_service(&self, id: &ServiceId) -> Result<()> {
+    async fn remove_service(&self, id: &str) -> Result<()> {
+        let id: &ServiceId = &id.parse().unwrap();
         let mut state = self.0.lock();
         state.services.remove(id);
         state.tasks.retain(|_, task| task.service != *id);
@@ -340,7 +310,7 @@ impl ControlPlane for FakeControl {
         .cloned()
     }
 
-    async fn create_network(&self, spec: NetworkSpec) -> Result<NetworkId> {
+    async fn create_network(&self, spec: &NetworkSpec) -> Result<Network> {
         let mut state = self.0.lock();
         let name = &spec.annotations.name;
         if state
@@ -360,10 +330,12 @@ impl ControlPlane for FakeControl {
             return Err(refusal.because(Reason::IngressPresent));
         }
         let id = state.new_id();
-        Ok(state.add_network(&id, spec))
+        let id = state.add_network(&id, spec.clone());
+        Ok(state.networks[&id].clone())
     }
 
-    async fn remove_network(&self, id: &NetworkId) -> Result<()> {
+    async fn remove_network(&self, id: &str) -> Result<()> {
+        let id: &NetworkId = &id.parse().unwrap();
         let mut state = self.0.lock();
         let user = state.services.values().find(|service| {
             service
@@ -381,6 +353,140 @@ impl ControlPlane for FakeControl {
         }
         state.networks.remove(id);
         Ok(())
+    }
+
+    async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>> {
+        let state = self.0.lock();
+        let files = state.files.current_files(kind);
+        Ok(files.map(StoredFile::public).collect())
+    }
+
+    async fn file(&self, kind: FileKind, reference: &str) -> Result<StoredFile> {
+        let state = self.0.lock();
+        find_file(&state.files, kind, reference).map(StoredFile::public)
+    }
+
+    async fn create_file(&self, kind: FileKind, spec: &FileSpec) -> Result<StoredFile> {
+        let mut state = self.0.lock();
+        let (id, made) =
+            control::create_file(&state.files, kind, spec.clone(), now(), &mut OsRandom)?;
+        state.commit(made);
+        Ok(state.files.file(kind, &id).unwrap().public())
+    }
+
+    async fn update_file(
+        &self,
+        kind: FileKind,
+        id: &FileId,
+        version: Version,
+        spec: &FileSpec,
+        keep_content: bool,
+    ) -> Result<StoredFile> {
+        let mut state = self.0.lock();
+        let (current, changed) = if keep_content {
+            let relabelled = control::update_file(&state.files, kind, id, version, spec, now())?;
+            (id.clone(), relabelled)
+        } else {
+            control::deploy_file(&state.files, kind, id, version, spec, now(), &mut OsRandom)?
+        };
+        state.commit(changed);
+        Ok(state.files.file(kind, &current).unwrap().public())
+    }
+
+    async fn rotate_file(
+        &self,
+        kind: FileKind,
+        name: &str,
+        content: &FileSpec,
+    ) -> Result<Rotation> {
+        let mut state = self.0.lock();
+        let data = &content.data;
+        let (rotation, changed) =
+            control::rotate_file(&state.files, kind, name, data, now(), &mut OsRandom)?;
+        state.commit(changed);
+        Ok(rotation)
+    }
+
+    async fn remove_file(&self, kind: FileKind, reference: &str) -> Result<()> {
+        let mut state = self.0.lock();
+        let file = find_file(&state.files, kind, reference)?;
+        let removed = control::remove_file(&state.files, kind, &file.id, now())?;
+        state.commit(removed);
+        Ok(())
+    }
+
+    async fn volumes(&self) -> Result<Vec<Volume>> {
+        Ok(Vec::new())
+    }
+
+    async fn backup_report(&self) -> Result<BackupReport> {
+        Ok(BackupReport::default())
+    }
+
+    async fn change_backups(&self, change: &BackupChange) -> Result<BackupChanged> {
+        Err(ControlError::new(Code::NotFound, format!("{change:?}")))
+    }
+
+    async fn snapshots(&self, _volume: &str) -> Result<BackupOutcome> {
+        Ok(BackupOutcome::default())
+    }
+
+    async fn change_volume(&self, name: &str, change: &VolumeChange) -> Result<Volume> {
+        Err(ControlError::new(
+            Code::NotFound,
+            format!("{name}: {change:?}"),
+        ))
+    }
+
+    async fn users(&self) -> Result<Vec<User>> {
+        Ok(self.0.lock().users.clone())
+    }
+
+    async fn create_user(&self, spec: &UserSpec, csr_pem: &str) -> Result<ApiCertificate> {
+        Ok(ApiCertificate {
+            cert_pem: spec.name.clone(),
+            ca_pem: csr_pem.to_owned(),
+        })
+    }
+
+    async fn renew_user(&self, name: &str, _: Duration) -> Result<()> {
+        Err(ControlError::new(Code::NotFound, name))
+    }
+
+    async fn update_user(&self, name: &str, _: bool) -> Result<()> {
+        Err(ControlError::new(Code::NotFound, name))
+    }
+
+    async fn remove_user(&self, name: &str) -> Result<()> {
+        Err(ControlError::new(Code::NotFound, name))
+    }
+
+    async fn grant(&self, name: &str, fingerprint: &str) -> Result<Grant> {
+        let state = self.0.lock();
+        if state.is_leaderless {
+            return Err(ControlError::new(Code::Unavailable, "no leader"));
+        }
+        let text = format!("user {name} has been removed");
+        let grant = state.grants.get(fingerprint).cloned();
+        grant.ok_or_else(|| ControlError::new(Code::Unauthenticated, text))
+    }
+}
+
+#[async_trait]
+impl ControlPlane for FakeControl {
+    async fn cluster_view(&self) -> Result<ClusterView> {
+        Ok(ClusterView {
+            cluster: self.cluster().await?,
+            join_tokens: JoinTokens {
+                worker: WORKER_TOKEN.to_owned(),
+                manager: MANAGER_TOKEN.to_owned(),
+            },
+            tls: tls(),
+        })
+    }
+
+    async fn unlock_key(&self) -> Result<Option<SecretKey>> {
+        Ok(self.0.lock().unlock_key.clone())
     }
 
     async fn events(&self, tasks: bool) -> Result<BoxStream<'static, Event>> {
@@ -420,62 +526,6 @@ impl ControlPlane for FakeControl {
         })
     }
 
-    async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>> {
-        let state = self.0.lock();
-        let files = state.files.current_files(kind);
-        Ok(files.map(StoredFile::public).collect())
-    }
-
-    async fn file(&self, kind: FileKind, reference: &str) -> Result<StoredFile> {
-        let state = self.0.lock();
-        swarm_model::requests::find_file(&state.files, kind, reference).map(StoredFile::public)
-    }
-
-    async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId> {
-        let mut state = self.0.lock();
-        let (id, made) = control::create_file(&state.files, kind, spec, now(), &mut OsRandom)?;
-        state.commit(made);
-        Ok(id)
-    }
-
-    async fn update_file(
-        &self,
-        kind: FileKind,
-        id: &FileId,
-        version: Version,
-        spec: FileSpec,
-        keep_content: bool,
-    ) -> Result<()> {
-        let mut state = self.0.lock();
-        let changed = if keep_content {
-            control::update_file(&state.files, kind, id, version, &spec, now())?
-        } else {
-            control::deploy_file(&state.files, kind, id, version, &spec, now(), &mut OsRandom)?.1
-        };
-        state.commit(changed);
-        Ok(())
-    }
-
-    async fn rotate_file(
-        &self,
-        kind: FileKind,
-        name: &str,
-        data: FileData,
-    ) -> Result<swarm_model::requests::Rotation> {
-        let mut state = self.0.lock();
-        let (rotation, changed) =
-            control::rotate_file(&state.files, kind, name, &data, now(), &mut OsRandom)?;
-        state.commit(changed);
-        Ok(rotation)
-    }
-
-    async fn remove_file(&self, kind: FileKind, id: &FileId) -> Result<()> {
-        let mut state = self.0.lock();
-        let removed = control::remove_file(&state.files, kind, id, now())?;
-        state.commit(removed);
-        Ok(())
-    }
-
     async fn logs(&self, selector: LogSelector, query: LogQuery) -> Result<LogStream> {
         let wanted = |line: &swarm_api::logs::LogLine| {
             let origin = line.origin.as_ref().unwrap();
@@ -499,63 +549,6 @@ impl ControlPlane for FakeControl {
         let skip = lines.len().saturating_sub(keep);
         lines.drain(..skip);
         Ok(stream::iter(lines).map(Ok).boxed())
-    }
-
-    async fn volumes(&self) -> Result<Vec<swarm_model::types::Volume>> {
-        Ok(Vec::new())
-    }
-
-    async fn backup_report(&self) -> Result<swarm_model::requests::BackupReport> {
-        Ok(swarm_model::requests::BackupReport::default())
-    }
-
-    async fn change_backups(&self, change: swarm_model::requests::BackupChange) -> Result<u64> {
-        Err(ControlError::new(Code::NotFound, format!("{change:?}")))
-    }
-
-    async fn snapshots(&self, _volume: &str) -> Result<swarm_model::agent_call::BackupOutcome> {
-        Ok(swarm_model::agent_call::BackupOutcome::default())
-    }
-
-    async fn change_volume(
-        &self,
-        name: &str,
-        change: swarm_model::requests::VolumeChange,
-    ) -> Result<swarm_model::types::Volume> {
-        Err(ControlError::new(
-            Code::NotFound,
-            format!("{name}: {change:?}"),
-        ))
-    }
-
-    async fn users(&self) -> Result<Vec<User>> {
-        Ok(self.0.lock().users.clone())
-    }
-
-    async fn create_user(&self, spec: UserSpec, csr_pem: String) -> Result<(String, String)> {
-        Ok((spec.name, csr_pem))
-    }
-
-    async fn renew_user(&self, name: &str, _: std::time::Duration) -> Result<()> {
-        Err(ControlError::new(Code::NotFound, name))
-    }
-
-    async fn update_user(&self, name: &str, _: bool) -> Result<()> {
-        Err(ControlError::new(Code::NotFound, name))
-    }
-
-    async fn remove_user(&self, name: &str) -> Result<()> {
-        Err(ControlError::new(Code::NotFound, name))
-    }
-
-    async fn grant(&self, name: &str, fingerprint: &str) -> Result<swarm_model::requests::Grant> {
-        let state = self.0.lock();
-        if state.is_leaderless {
-            return Err(ControlError::new(Code::Unavailable, "no leader"));
-        }
-        let text = format!("user {name} has been removed");
-        let grant = state.grants.get(fingerprint).cloned();
-        grant.ok_or_else(|| ControlError::new(Code::Unauthenticated, text))
     }
 
     async fn server_identity(&self) -> Result<ServerIdentity> {

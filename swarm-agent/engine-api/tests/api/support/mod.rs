@@ -5,6 +5,7 @@ pub(crate) mod audit_log;
 pub(crate) mod client;
 mod fake_agents;
 pub(crate) mod fake_builder;
+mod fake_calls;
 pub(crate) mod fake_control;
 pub(crate) mod fake_host;
 mod lookups;

@@ -4,80 +4,76 @@ use futures::TryStreamExt as _;
 use swarm_manager_core::control;
 use swarm_model::{
     error::{Code, ControlError},
+    requests::ClusterChange,
     store::Store,
-    types::{Cluster, ClusterSpec, Version},
+    types::Cluster,
 };
-use swarm_proto::{Wire as _, convert::required, wire};
+use swarm_proto::wire;
 use tonic::Response;
 
-use super::{ControlApi, Items, Reply};
+use super::{Items, Reader, Reply, Writer};
 use crate::{
     backup,
     ca::{root_change, supplied_root},
     clock::{SystemRandom, now},
-    daemon::api::{malformed, refuse},
+    daemon::api::refuse,
 };
 
-pub(super) async fn get(api: &ControlApi) -> Reply<wire::Cluster> {
-    let cluster = api.read(|store, _| cluster(store)).await?;
-    Ok(Response::new(cluster.to_wire()))
+impl Reader {
+    pub(super) async fn cluster(&self) -> Result<Cluster, ControlError> {
+        self.read(cluster).await
+    }
+
+    pub(super) async fn unlock_key(&self) -> Reply<wire::UnlockKey> {
+        let lock = self.cluster().await.map_err(refuse)?.lock;
+        let key = lock.key.map(|key| key.bytes().to_vec());
+        Ok(Response::new(wire::UnlockKey {
+            unlock_key: key.unwrap_or_default(),
+        }))
+    }
+
+    pub(super) async fn backup(
+        &self,
+        request: wire::BackupRequest,
+    ) -> Reply<Items<wire::BackupPart>> {
+        let key = backup::key_of(request.key).map_err(refuse)?;
+        let store = self.read(|store| Ok(store.clone())); // the clone shares the objects
+        let store = store.await.map_err(refuse)?;
+
+        tracing::info!(index = store.index(), "sending a backup");
+        let parts = backup::stream(store, key).map_ok(|data| wire::BackupPart { data });
+        Ok(Response::new(Box::pin(parts.map_err(refuse))))
+    }
 }
 
-pub(super) async fn update(
-    api: &ControlApi,
-    request: wire::UpdateClusterRequest,
-) -> Reply<wire::Cluster> {
-    let spec: ClusterSpec = required(request.spec, "spec").map_err(malformed)?;
-    let rotate = swarm_model::requests::TokenRotation {
-        worker: request.rotate_worker_token,
-        manager: request.rotate_manager_token,
-        unlock_key: request.rotate_manager_unlock_key,
-    };
-    let version = Version(request.version);
-    let given = supplied_root(&request.signing_ca_cert, &request.signing_ca_key, now())
-        .map_err(|error| ControlError::new(Code::InvalidArgument, error.to_string()))
-        .map_err(refuse)?;
-    api.write(|store, now| {
-        let present = cluster(store)?;
-        let update = control::ClusterUpdate {
-            version,
-            spec: spec.clone(),
-            rotate,
-            root: root_change(&present, spec.ca_force_rotate, given.as_ref())?,
-        };
-        control::update_cluster(store, update, now, &mut SystemRandom).map(|txn| ((), txn))
-    })
-    .await?;
-    api.stored(|store| store.cluster().cloned())
-}
+impl Writer {
+    pub(super) async fn update_cluster(
+        &self,
+        change: ClusterChange,
+    ) -> Result<Cluster, ControlError> {
+        let root = change.root.unwrap_or_default();
+        let given = supplied_root(&root.cert_pem, &root.key_pem, now())
+            .map_err(|error| ControlError::new(Code::InvalidArgument, error.to_string()))?;
 
-pub(super) async fn change_data_path_port(
-    api: &ControlApi,
-    request: wire::DataPathPortRequest,
-) -> Reply<wire::Cluster> {
-    let port = u16::from_wire(request.port).map_err(malformed)?;
-    api.write(|store, now| Ok(((), control::change_data_path_port(store, port, now)?)))
+        self.commit(|store, now| {
+            let present = cluster(store)?;
+            let update = control::ClusterUpdate {
+                version: change.version,
+                spec: change.spec.clone(),
+                rotate: change.rotation,
+                root: root_change(&present, change.spec.ca_force_rotate, given.as_ref())?,
+            };
+            control::update_cluster(store, update, now, &mut SystemRandom)
+        })
         .await?;
-    api.stored(|store| store.cluster().cloned())
-}
+        self.stored(|store| store.cluster().cloned())
+    }
 
-pub(super) async fn unlock_key(api: &ControlApi) -> Reply<wire::UnlockKey> {
-    let lock = api.read(|store, _| Ok(cluster(store)?.lock)).await?;
-    let key = lock.key.map(|key| key.bytes().to_vec());
-    Ok(Response::new(wire::UnlockKey {
-        unlock_key: key.unwrap_or_default(),
-    }))
-}
-
-pub(super) async fn backup(
-    api: &ControlApi,
-    request: wire::BackupRequest,
-) -> Reply<Items<wire::BackupPart>> {
-    let key = backup::key_of(request.key).map_err(refuse)?;
-    let store = api.read(|store, _| Ok(store.clone())).await?; // the clone shares the objects
-    tracing::info!(index = store.index(), "sending a backup");
-    let parts = backup::stream(store, key).map_ok(|data| wire::BackupPart { data });
-    Ok(Response::new(Box::pin(parts.map_err(refuse))))
+    pub(super) async fn change_data_path_port(&self, port: u16) -> Result<Cluster, ControlError> {
+        self.commit(|store, now| control::change_data_path_port(store, port, now))
+            .await?;
+        self.stored(|store| store.cluster().cloned())
+    }
 }
 
 fn cluster(store: &Store) -> Result<Cluster, ControlError> {

@@ -2,95 +2,88 @@
 
 use swarm_manager_core::control;
 use swarm_model::{
+    error::ControlError,
     id::FileId,
+    requests::{Rotation, find_file},
     types::{FileKind, FileSpec, StoredFile, Version},
 };
-use swarm_proto::{Wire as _, convert::required, wire};
-use tonic::Response;
 
-use super::{ControlApi, Items, Reply};
-use crate::{clock::SystemRandom, daemon::api::malformed};
+use super::{Reader, Writer};
+use crate::clock::SystemRandom;
 
-pub(super) async fn list(
-    api: &ControlApi,
-    request: wire::FileQuery,
-) -> Reply<Items<wire::StoredFile>> {
-    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
-    api.list(|store, _| {
-        let files = store.current_files(kind);
-        files.map(StoredFile::public).collect()
-    })
-    .await
+impl Reader {
+    pub(super) async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>, ControlError> {
+        self.read(|store| Ok(store.current_files(kind).map(StoredFile::public).collect()))
+            .await
+    }
+
+    pub(super) async fn file(
+        &self,
+        kind: FileKind,
+        reference: String,
+    ) -> Result<StoredFile, ControlError> {
+        self.read(|store| find_file(store, kind, &reference).map(StoredFile::public))
+            .await
+    }
 }
 
-pub(super) async fn get(api: &ControlApi, request: wire::FileQuery) -> Reply<wire::StoredFile> {
-    let wire::FileQuery { kind, reference } = request;
-    let kind = FileKind::from_wire(kind).map_err(malformed)?;
-    let file = api
-        .read(|store, _| {
-            swarm_model::requests::find_file(store, kind, &reference).map(StoredFile::public)
-        })
-        .await?;
-    Ok(Response::new(file.to_wire()))
-}
+impl Writer {
+    pub(super) async fn create_file(
+        &self,
+        kind: FileKind,
+        spec: FileSpec,
+    ) -> Result<StoredFile, ControlError> {
+        let created = self.write(|store, now| {
+            control::create_file(store, kind, spec.clone(), now, &mut SystemRandom)
+        });
+        let id = created.await?;
+        self.stored(|store| store.file(kind, &id).map(StoredFile::public))
+    }
 
-pub(super) async fn create(
-    api: &ControlApi,
-    request: wire::CreateFileRequest,
-) -> Reply<wire::StoredFile> {
-    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
-    let spec: FileSpec = required(request.spec, "spec").map_err(malformed)?;
-    let id: FileId = api
-        .write(|store, now| control::create_file(store, kind, spec.clone(), now, &mut SystemRandom))
-        .await?;
-    api.stored(|store| store.file(kind, &id).map(StoredFile::public))
-}
-
-pub(super) async fn update(
-    api: &ControlApi,
-    request: wire::UpdateFileRequest,
-) -> Reply<wire::StoredFile> {
-    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
-    let id = FileId::from_wire(request.id).map_err(malformed)?;
-    let spec: FileSpec = required(request.spec, "spec").map_err(malformed)?;
-    let version = Version(request.version);
-    let keep_content = request.keep_content;
-    let current = api
-        .write(|store, now| {
+    pub(super) async fn update_file(
+        &self,
+        kind: FileKind,
+        id: FileId,
+        version: Version,
+        spec: FileSpec,
+        keep_content: bool,
+    ) -> Result<StoredFile, ControlError> {
+        let updated = self.write(|store, now| {
             if keep_content {
                 let relabelled = control::update_file(store, kind, &id, version, &spec, now)?;
                 return Ok((id.clone(), relabelled));
             }
             control::deploy_file(store, kind, &id, version, &spec, now, &mut SystemRandom)
+        });
+        let current = updated.await?;
+        self.stored(|store| store.file(kind, &current).map(StoredFile::public))
+    }
+
+    pub(super) async fn rotate_file(
+        &self,
+        kind: FileKind,
+        reference: String,
+        content: FileSpec,
+    ) -> Result<Rotation, ControlError> {
+        // A new leader may not have applied every service yet, and the store would not notice.
+        self.running().raft.linearize().await?;
+
+        let data = content.data;
+        self.write(|store, now| {
+            control::rotate_file(store, kind, &reference, &data, now, &mut SystemRandom)
         })
-        .await?;
-    api.stored(|store| store.file(kind, &current).map(StoredFile::public))
-}
+        .await
+    }
 
-pub(super) async fn rotate(
-    api: &ControlApi,
-    request: wire::RotateFileRequest,
-) -> Reply<wire::Rotation> {
-    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
-    let content: FileSpec = required(request.content, "content").map_err(malformed)?;
-    let (name, data) = (request.reference, content.data);
-    // A new leader may not have applied every service yet, and the store would not notice.
-    api.read(|_, _| Ok(())).await?;
-    let rotation = api
-        .write(|store, now| control::rotate_file(store, kind, &name, &data, now, &mut SystemRandom))
-        .await?;
-    Ok(Response::new(rotation.to_wire()))
-}
-
-pub(super) async fn remove(api: &ControlApi, request: wire::FileQuery) -> Reply<wire::Empty> {
-    let wire::FileQuery { kind, reference } = request;
-    let kind = FileKind::from_wire(kind).map_err(malformed)?;
-    api.write(|store, now| {
-        let id = swarm_model::requests::find_file(store, kind, &reference)?
-            .id
-            .clone();
-        control::remove_file(store, kind, &id, now).map(|txn| ((), txn))
-    })
-    .await?;
-    Ok(Response::new(wire::Empty {}))
+    pub(super) async fn remove_file(
+        &self,
+        kind: FileKind,
+        reference: String,
+    ) -> Result<(), ControlError> {
+        self.commit(|store, now| {
+            let file = find_file(store, kind, &reference)?;
+            control::remove_file(store, kind, &file.id, now)
+        })
+        .await
+    }
 }

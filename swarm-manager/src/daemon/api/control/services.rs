@@ -5,155 +5,125 @@ use std::time::{Duration, Instant};
 use swarm_manager_core::{control, dry_run};
 use swarm_manager_replica::check_compatibility;
 use swarm_model::{
+    error::ControlError,
     id::ServiceId,
-    requests::Deployment,
+    requests::{Deployment, DeploymentPlan, Preview, RebalancePlan, ServiceCounts, find_service},
     store::Store,
     types::{Service, ServiceSpec, Version},
 };
-use swarm_proto::{Wire as _, client::ServiceCounts, convert::required, wire};
-use tonic::{Response, Status};
 
-use super::{ControlApi, Items, Reply};
-use crate::{
-    clock::{SystemRandom, now},
-    daemon::api::{malformed, refuse},
-};
+use super::{Reader, Writer};
+use crate::clock::{SystemRandom, now};
 
 /// How long a plan follows rollouts. Its caller waits for ten seconds.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn list(api: &ControlApi) -> Reply<Items<wire::Service>> {
-    api.list(|store, _| store.services().cloned().collect::<Vec<Service>>())
+impl Reader {
+    pub(super) async fn services(&self) -> Result<Vec<Service>, ControlError> {
+        self.read(|store| Ok(store.services().cloned().collect()))
+            .await
+    }
+
+    pub(super) async fn service_counts(&self) -> Result<Vec<ServiceCounts>, ControlError> {
+        self.read(|store| {
+            let services = store.services();
+            Ok(services.map(|service| counts(store, service)).collect())
+        })
         .await
+    }
+
+    pub(super) async fn service(&self, reference: String) -> Result<Service, ControlError> {
+        self.read(|store| find_service(store, &reference).cloned())
+            .await
+    }
+
+    pub(super) async fn preview_service(&self, spec: ServiceSpec) -> Result<Preview, ControlError> {
+        self.read_copy(|store| dry_run::preview_service(store, spec, now(), &mut SystemRandom))
+            .await
+    }
 }
 
-pub(super) async fn list_statuses(api: &ControlApi) -> Reply<Items<wire::ServiceStatus>> {
-    api.list(|store, _| {
-        let services = store.services();
-        services.map(|service| counts(store, service)).collect()
-    })
-    .await
-}
+impl Writer {
+    pub(super) async fn create_service(&self, spec: ServiceSpec) -> Result<Service, ControlError> {
+        let id = self
+            .write(|store, now| {
+                control::create_service(store, spec.clone(), now, &mut SystemRandom)
+            })
+            .await?;
+        self.stored(|store| store.service(&id).cloned())
+    }
 
-pub(super) async fn get(api: &ControlApi, request: wire::Reference) -> Reply<wire::Service> {
-    let reference = request.text;
-    let service: Service = api
-        .read(|store, _| swarm_model::requests::find_service(store, &reference).cloned())
+    pub(super) async fn plan_deployment(
+        &self,
+        deployment: Deployment,
+    ) -> Result<DeploymentPlan, ControlError> {
+        let author = self.author.clone();
+        let began = Instant::now();
+
+        let planned = self.reader.read_copy(move |store| {
+            let manager = dry_run::Manager {
+                author: &author,
+                now: now(),
+                check_write: &check_compatibility,
+                is_late: &|| began.elapsed() > PLAN_TIMEOUT,
+            };
+            let plan = dry_run::plan_deployment(store, &deployment, manager, &mut SystemRandom);
+            Ok(plan)
+        });
+        planned.await
+    }
+
+    pub(super) async fn update_service(
+        &self,
+        id: ServiceId,
+        version: Version,
+        spec: ServiceSpec,
+        rollback: bool,
+    ) -> Result<Service, ControlError> {
+        let author = &self.author;
+        self.commit(|store, now| {
+            control::update_service(store, &id, version, spec.clone(), rollback, author, now)
+        })
         .await?;
-    Ok(Response::new(service.to_wire()))
-}
+        self.stored(|store| store.service(&id).cloned())
+    }
 
-pub(super) async fn create(
-    api: &ControlApi,
-    request: wire::CreateServiceRequest,
-) -> Reply<wire::Service> {
-    let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
-    let id = api
-        .write(|store, now| control::create_service(store, spec.clone(), now, &mut SystemRandom))
-        .await?;
-    api.stored(|store| store.service(&id).cloned())
-}
+    pub(super) async fn wake_service(&self, reference: String) -> Result<(), ControlError> {
+        self.commit(|store, now| {
+            let service = find_service(store, &reference)?;
+            Ok(control::wake_service(service, now))
+        })
+        .await
+    }
 
-pub(super) async fn preview(
-    api: &ControlApi,
-    request: wire::CreateServiceRequest,
-) -> Reply<wire::ServicePreview> {
-    let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
-    let preview = on_copy(api, |store| {
-        dry_run::preview_service(store, spec, now(), &mut SystemRandom)
-    });
-    Ok(Response::new(preview.await?.map_err(refuse)?.to_wire()))
-}
+    pub(super) async fn remove_service(&self, reference: String) -> Result<(), ControlError> {
+        self.commit(|store, now| {
+            let service = find_service(store, &reference)?;
+            control::remove_service(store, &service.id, now)
+        })
+        .await
+    }
 
-pub(super) async fn plan(
-    api: &ControlApi,
-    request: wire::Deployment,
-) -> Reply<wire::DeploymentPlan> {
-    let deployment = Deployment::from_wire(request).map_err(malformed)?;
-    let (author, began) = (api.author.clone(), Instant::now());
-    let plan = on_copy(api, move |store| {
-        let manager = dry_run::Manager {
-            author: &author,
-            now: now(),
-            check_write: &check_compatibility,
-            is_late: &|| began.elapsed() > PLAN_TIMEOUT,
-        };
-        dry_run::plan_deployment(store, &deployment, manager, &mut SystemRandom)
-    });
-    Ok(Response::new(plan.await?.to_wire()))
-}
+    pub(super) async fn rebalance_services(
+        &self,
+        references: Vec<String>,
+        dry_run: bool,
+    ) -> Result<RebalancePlan, ControlError> {
+        let preview = |store: &Store| control::preview_rebalance(store, &references, now());
+        let plan = self.reader.read(preview).await?;
+        if dry_run {
+            return Ok(plan);
+        }
 
-/// Runs a dry run without the store's lock, so that it delays no write.
-async fn on_copy<T: Send + 'static>(
-    api: &ControlApi,
-    run: impl FnOnce(&Store) -> T + Send + 'static,
-) -> Result<T, Status> {
-    let store = api.read(|store, _| Ok(store.clone())).await?;
-    let done = tokio::task::spawn_blocking(move || run(&store)).await;
-    done.map_err(|error| Status::internal(error.to_string()))
-}
-
-pub(super) async fn update(
-    api: &ControlApi,
-    request: wire::UpdateServiceRequest,
-) -> Reply<wire::Service> {
-    let id = ServiceId::from_wire(request.id).map_err(malformed)?;
-    let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
-    let (version, rollback) = (Version(request.version), request.rollback);
-    api.write(|store, now| {
-        control::update_service(
-            store,
-            &id,
-            version,
-            spec.clone(),
-            rollback,
-            &api.author,
-            now,
-        )
-        .map(|txn| ((), txn))
-    })
-    .await?;
-    api.stored(|store| store.service(&id).cloned())
-}
-
-pub(super) async fn wake(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
-    api.write(|store, now| {
-        let service = swarm_model::requests::find_service(store, &request.text)?;
-        Ok(((), control::wake_service(service, now)))
-    })
-    .await?;
-    Ok(Response::new(wire::Empty {}))
-}
-
-pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
-    let reference = request.text;
-    api.write(|store, now| {
-        let id = swarm_model::requests::find_service(store, &reference)?
-            .id
-            .clone();
-        control::remove_service(store, &id, now).map(|txn| ((), txn))
-    })
-    .await?;
-    Ok(Response::new(wire::Empty {}))
-}
-
-pub(super) async fn rebalance(
-    api: &ControlApi,
-    request: wire::RebalanceRequest,
-) -> Reply<wire::RebalancePlan> {
-    let plan = api
-        .read(|store, _| control::preview_rebalance(store, &request.services, now()))
-        .await?;
-    if !request.dry_run {
         let mut ids = plan.requested();
         while !ids.is_empty() {
-            let taken = api
+            let taken = self
                 .write(|store, now| control::request_rebalance(store, &ids, now))
                 .await?;
             ids.drain(..taken);
         }
+        Ok(plan)
     }
-    Ok(Response::new(plan.to_wire()))
 }
 
 /// The task counts that `service ls` shows.

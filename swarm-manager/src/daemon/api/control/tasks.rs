@@ -2,49 +2,43 @@
 
 use swarm_manager_core::control;
 use swarm_model::{
-    id::{NodeId, ServiceId},
+    error::ControlError,
+    requests::{PortConflicts, TaskScope, find_task},
+    store::Store,
     types::Task,
 };
-use swarm_proto::{Wire as _, wire};
-use tonic::Response;
 
-use super::{ControlApi, Items, Reply};
-use crate::{clock::now, daemon::api::malformed};
+use super::Reader;
+use crate::clock::now;
 
-pub(super) async fn list(
-    api: &ControlApi,
-    request: wire::ListTasksRequest,
-) -> Reply<Items<wire::Task>> {
-    let service = ServiceId::from_wire(request.service).map_err(malformed)?;
-    let node = NodeId::from_wire(request.node).map_err(malformed)?;
-    api.list(|store, _| {
-        let matching = |task: &&Task| node.is_empty() || task.node == node;
-        let tasks: Vec<Task> = if service.is_empty() && node.is_empty() {
-            store.tasks().cloned().collect()
-        } else if service.is_empty() {
-            store.tasks_of_node(&node).cloned().collect()
-        } else {
-            let tasks = store.tasks_of_service(&service);
-            tasks.filter(matching).cloned().collect()
-        };
-        let held = swarm_model::requests::PortConflicts::find(store);
-        let (ejections, now) = (control::Ejections::find(store), now());
-        let tasks = tasks.into_iter().map(|task| ejections.shown_in(task));
-        let tasks = tasks.map(|task| control::shown_task(store, task, now));
-        tasks.map(|task| held.shown_in(store, task)).collect()
-    })
-    .await
+impl Reader {
+    pub(super) async fn tasks(&self, scope: TaskScope) -> Result<Vec<Task>, ControlError> {
+        self.read(|store| {
+            let show = as_shown(store);
+            Ok(match &scope {
+                TaskScope::All => store.tasks().map(show).collect(),
+                TaskScope::Service(service) => store.tasks_of_service(service).map(show).collect(),
+                TaskScope::Node(node) => store.tasks_of_node(node).map(show).collect(),
+            })
+        })
+        .await
+    }
+
+    pub(super) async fn task(&self, reference: String) -> Result<Task, ControlError> {
+        self.read(|store| find_task(store, &reference).map(as_shown(store)))
+            .await
+    }
 }
 
-pub(super) async fn get(api: &ControlApi, request: wire::Reference) -> Reply<wire::Task> {
-    let reference = request.text;
-    let task: Task = api
-        .read(|store, _| {
-            let task = swarm_model::requests::find_task(store, &reference)?.clone();
-            let task = control::Ejections::find(store).shown_in(task);
-            let task = control::shown_task(store, task, now());
-            Ok(swarm_model::requests::PortConflicts::find(store).shown_in(store, task))
-        })
-        .await?;
-    Ok(Response::new(task.to_wire()))
+/// Returns a function that adds to a task what follows from other objects, such as port conflicts.
+fn as_shown(store: &Store) -> impl Fn(&Task) -> Task {
+    let conflicts = PortConflicts::find(store);
+    let ejections = control::Ejections::find(store);
+    let now = now();
+
+    move |task| {
+        let task = ejections.shown_in(task.clone());
+        let task = control::shown_task(store, task, now);
+        conflicts.shown_in(store, task)
+    }
 }

@@ -5,72 +5,73 @@ use std::time::Duration;
 use swarm_manager_core::control;
 use swarm_model::{
     error::{Code, ControlError},
+    requests::{ApiCertificate, Grant},
     store::{Store, Transaction},
     time::Timestamp,
-    types::UserSpec,
+    types::{User, UserSpec},
 };
-use swarm_proto::{Wire as _, client::ApiCertificate, convert::required, wire};
-use tonic::Response;
 
-use super::{ControlApi, Items, Reply};
+use super::{Reader, Writer};
 use crate::{
     ca::{SignError, new_user_root, sign_server, sign_user},
     clock::now,
-    daemon::api::malformed,
 };
 
-pub(super) async fn list(api: &ControlApi) -> Reply<Items<wire::User>> {
-    api.list(|store, _| store.users().cloned().collect::<Vec<_>>())
-        .await
+impl Reader {
+    pub(super) async fn users(&self) -> Result<Vec<User>, ControlError> {
+        self.read(|store| Ok(store.users().cloned().collect()))
+            .await
+    }
+
+    pub(super) async fn grant(
+        &self,
+        name: String,
+        fingerprint: String,
+    ) -> Result<Grant, ControlError> {
+        self.read(|store| control::authenticate(store, &name, &fingerprint, now()))
+            .await
+    }
+
+    pub(super) async fn server_certificate(
+        &self,
+        csr_pem: String,
+    ) -> Result<ApiCertificate, ControlError> {
+        self.read(|store| sign_for_server(store, &csr_pem)).await
+    }
 }
 
-pub(super) async fn create(
-    api: &ControlApi,
-    request: wire::CreateUserRequest,
-) -> Reply<wire::ApiCertificate> {
-    let wire::CreateUserRequest { spec, csr_pem } = request;
-    let spec = required(spec, "spec").map_err(malformed)?;
-    let written = api.write(|store, now| sign_and_create(store, &spec, &csr_pem, now));
-    Ok(Response::new(written.await?.to_wire()))
-}
+impl Writer {
+    pub(super) async fn create_user(
+        &self,
+        spec: UserSpec,
+        csr_pem: String,
+    ) -> Result<ApiCertificate, ControlError> {
+        self.write(|store, now| sign_and_create(store, &spec, &csr_pem, now))
+            .await
+    }
 
-pub(super) async fn renew(api: &ControlApi, request: wire::RenewUserRequest) -> Reply<wire::Empty> {
-    let (name, lifetime) = (request.name, Duration::from_nanos(request.lifetime_ns));
-    api.write(|store, now| Ok(((), control::renew_user(store, &name, lifetime, now)?)))
-        .await?;
-    Ok(Response::new(wire::Empty {}))
-}
+    pub(super) async fn renew_user(
+        &self,
+        name: String,
+        lifetime: Duration,
+    ) -> Result<(), ControlError> {
+        self.commit(|store, now| control::renew_user(store, &name, lifetime, now))
+            .await
+    }
 
-pub(super) async fn update(
-    api: &ControlApi,
-    request: wire::UpdateUserRequest,
-) -> Reply<wire::Empty> {
-    let (name, allows) = (request.name, request.allows_host_root);
-    api.write(|store, now| Ok(((), control::update_user(store, &name, allows, now)?)))
-        .await?;
-    Ok(Response::new(wire::Empty {}))
-}
+    pub(super) async fn update_user(
+        &self,
+        name: String,
+        allows_host_root: bool,
+    ) -> Result<(), ControlError> {
+        self.commit(|store, now| control::update_user(store, &name, allows_host_root, now))
+            .await
+    }
 
-pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
-    let name = request.text;
-    api.write(|store, now| Ok(((), control::remove_user(store, &name, now)?)))
-        .await?;
-    Ok(Response::new(wire::Empty {}))
-}
-
-pub(super) async fn grant(api: &ControlApi, request: wire::GrantRequest) -> Reply<wire::Grant> {
-    let wire::GrantRequest { name, fingerprint } = request;
-    let grant = api.read(|store, _| control::authenticate(store, &name, &fingerprint, now()));
-    Ok(Response::new(grant.await?.to_wire()))
-}
-
-pub(super) async fn server_certificate(
-    api: &ControlApi,
-    request: wire::ServerCertificateRequest,
-) -> Reply<wire::ApiCertificate> {
-    let csr_pem = request.csr_pem;
-    let signed = api.read(|store, _| sign_for_server(store, &csr_pem));
-    Ok(Response::new(signed.await?.to_wire()))
+    pub(super) async fn remove_user(&self, name: String) -> Result<(), ControlError> {
+        self.commit(|store, now| control::remove_user(store, &name, now))
+            .await
+    }
 }
 
 fn sign_and_create(

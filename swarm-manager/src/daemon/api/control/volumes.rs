@@ -1,25 +1,28 @@
 //! The control service's calls for the homes of volumes.
 
 use swarm_manager_core::control;
-use swarm_proto::{convert::required, wire};
+use swarm_model::{error::ControlError, requests::VolumeChange, types::Volume};
 
-use super::{ControlApi, Items, Reply};
-use crate::{clock::SystemRandom, daemon::api::malformed};
+use super::{Reader, Writer};
+use crate::clock::SystemRandom;
 
-pub(super) async fn list(api: &ControlApi) -> Reply<Items<wire::Volume>> {
-    api.list(|store, _| store.volumes().cloned().collect::<Vec<_>>())
-        .await
+impl Reader {
+    pub(super) async fn volumes(&self) -> Result<Vec<Volume>, ControlError> {
+        self.read(|store| Ok(store.volumes().cloned().collect()))
+            .await
+    }
 }
 
-pub(super) async fn change(
-    api: &ControlApi,
-    request: wire::ChangeVolumeRequest,
-) -> Reply<wire::Volume> {
-    let wire::ChangeVolumeRequest { name, change } = request;
-    let change = required(change, "change").map_err(malformed)?;
-    api.write(|store, now| {
-        control::change_volume(store, &name, &change, now, &mut SystemRandom).map(|txn| ((), txn))
-    })
-    .await?;
-    api.stored(|store| store.volume(&name).cloned())
+impl Writer {
+    pub(super) async fn change_volume(
+        &self,
+        name: String,
+        change: VolumeChange,
+    ) -> Result<Volume, ControlError> {
+        self.commit(|store, now| {
+            control::change_volume(store, &name, &change, now, &mut SystemRandom)
+        })
+        .await?;
+        self.stored(|store| store.volume(&name).cloned())
+    }
 }
