@@ -15,7 +15,7 @@ mod tests;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use swarm_agent_engine_api::{HostError, HostInit};
+use swarm_agent_engine_api::{HostError, HostInit, current_author};
 use swarm_agent_session::{DesiredRole, SessionStatus};
 use swarm_api::{
     HttpError,
@@ -148,9 +148,10 @@ impl Member {
         membership
     }
 
-    /// The control service of this host's manager.
+    /// The control service of this host's manager. Changes name the caller of the present request.
     pub(crate) fn control(&self) -> ControlClient {
-        ControlClient::new(self.parts.options.manager_channel())
+        let client = ControlClient::new(self.parts.options.manager_channel());
+        client.on_behalf_of(current_author().as_deref())
     }
 
     /// The log service of this host's manager.
