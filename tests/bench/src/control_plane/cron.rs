@@ -6,6 +6,7 @@ use std::{path::Path, time::Duration};
 use anyhow::Context as _;
 use swarm_model::{
     labels::cron::{SCHEDULE, TIMEZONE},
+    requests::TaskScope,
     types::{Role, RunState, Service, ServiceMode, ServiceSpec, TaskState},
 };
 use swarm_proto::client::ControlClient;
@@ -99,7 +100,8 @@ fn waits(service: &Service) -> bool {
 async fn until_complete(control: &ControlClient, wanted: usize) -> anyhow::Result<()> {
     let complete = async {
         loop {
-            let states = control.tasks().await?.into_iter().map(|it| it.status.state);
+            let tasks = control.tasks(TaskScope::All).await?;
+            let states = tasks.into_iter().map(|task| task.status.state);
             if states.filter(|it| *it == TaskState::Complete).count() == wanted {
                 return anyhow::Ok(());
             }

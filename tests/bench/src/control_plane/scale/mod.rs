@@ -19,7 +19,7 @@ use anyhow::Context as _;
 use swarm_model::{
     error::Code,
     limits::MAX_REPLICAS,
-    requests::TokenRotation,
+    requests::ClusterChange,
     types::{EndpointSpec, PortConfig, Role, ServiceMode, ServiceSpec},
 };
 use swarm_proto::tls::Identity;
@@ -102,13 +102,9 @@ async fn all_sizes(
 async fn set_heartbeat(managers: &Managers, period: Duration) -> anyhow::Result<()> {
     let control = managers.all[0].control();
     loop {
-        let mut cluster = control.cluster().await?;
-        cluster.spec.heartbeat_period = period;
-        let (version, rotation) = (cluster.meta.version, TokenRotation::default());
-        match control
-            .update_cluster(version, &cluster.spec, rotation, None)
-            .await
-        {
+        let mut change = ClusterChange::based_on(&control.cluster().await?);
+        change.spec.heartbeat_period = period;
+        match control.update_cluster(&change).await {
             // The leader has raised the feature level in between.
             Err(stale) if stale.message == "update out of sequence" => {}
             updated => return Ok(updated.map(drop)?),
