@@ -35,7 +35,7 @@ use swarm_api::{
 };
 
 pub(crate) use self::swarm::{
-    problems::current as current_problems, services::statuses as service_statuses,
+    cluster::problems::current as current_problems, services::statuses as service_statuses,
 };
 use crate::{
     Api, Route,

@@ -36,7 +36,7 @@ use crate::{
         request::{HandlerResult, empty, json_request, now, ok, registry_auth},
     },
     routes::release,
-    routes::swarm::local_images,
+    routes::swarm::services::local_images,
 };
 
 #[rustfmt::skip]

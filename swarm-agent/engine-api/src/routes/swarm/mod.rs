@@ -2,24 +2,12 @@
 //! `/traffic`, users and the homes of volumes.
 
 mod all_nodes;
-mod backup;
-mod capture;
-mod cluster;
-mod containers;
-mod import;
-mod ingress_address;
-pub(super) mod local_images;
-mod matrix;
-mod network_test;
-mod node_reports;
+pub(super) mod cluster;
 mod nodes;
-mod off_site;
-mod plan;
-pub(super) mod problems;
 mod secrets_configs;
 pub(super) mod services;
-mod stats;
 mod tasks;
+mod traffic;
 mod users;
 mod volumes;
 
@@ -42,6 +30,12 @@ use swarm_api::{
 };
 use swarm_model::types::FileKind;
 
+use self::{
+    cluster::{backup, off_site, problems},
+    nodes::{containers, import, stats},
+    services::plan,
+    traffic::{capture, matrix, network_test, node_reports},
+};
 use crate::access::{
     Audit::{Changes, Discloses, Reads},
     Permission::{self, Admin, Redacted, RedactedUnlessOwn, Release, ReleaseRedacted, View},

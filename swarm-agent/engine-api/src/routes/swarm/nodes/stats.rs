@@ -12,14 +12,16 @@ use swarm_api::{
 };
 use swarm_model::agent_call::AgentRequest;
 
-use super::all_nodes::{self, POLL_TIMEOUT};
 use crate::{
     Api,
     http::{
         error::ApiError,
         request::{HandlerResult, Query, ok},
     },
-    routes::lookup,
+    routes::{
+        lookup,
+        swarm::all_nodes::{self, POLL_TIMEOUT},
+    },
 };
 
 /// An agent has no newer sample within this time.

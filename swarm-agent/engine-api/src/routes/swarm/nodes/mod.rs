@@ -1,4 +1,8 @@
-//! `/nodes`.
+//! `/nodes`, and the routes that list or import what runs on the nodes.
+
+pub(super) mod containers;
+pub(super) mod import;
+pub(super) mod stats;
 
 use axum::{
     extract::{Path, Request, State},

@@ -25,7 +25,7 @@ use swarm_model::{
     types::{FileKind, Service},
 };
 
-use super::{local_images, services};
+use super::local_images;
 use crate::{
     Api, Role,
     access::{Caller, audit},
@@ -33,7 +33,7 @@ use crate::{
         error::ApiError,
         request::{HandlerResult, json_request, ok, random_hex},
     },
-    routes::{lookup, networks, release},
+    routes::{lookup, networks, release, swarm::services},
 };
 
 const WITHOUT_PLACEMENT: &str = "the rollouts are too large to be followed, so the plan omits placement: \

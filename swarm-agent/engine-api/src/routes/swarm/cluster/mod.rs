@@ -1,5 +1,10 @@
 //! `/swarm` and below: making, joining, leaving and changing the cluster.
 
+pub(super) mod backup;
+mod ingress_address;
+pub(super) mod off_site;
+pub(crate) mod problems;
+
 use axum::{
     extract::{Request, State},
     http::StatusCode,
@@ -149,7 +154,7 @@ pub(crate) async fn update(
     };
     let root = spec.signing_root();
     let spec = spec.into_core(&view.cluster.spec)?;
-    super::ingress_address::probe_new(&api, &view.cluster.spec, &spec).await?;
+    ingress_address::probe_new(&api, &view.cluster.spec, &spec).await?;
     let before = ClusterInfo::from_core(&view).spec;
     view.cluster.spec.clone_from(&spec);
     let mut fields = json::changed_members(&before, &ClusterInfo::from_core(&view).spec);

@@ -1,5 +1,8 @@
 //! `/services`.
 
+pub(crate) mod local_images;
+pub(super) mod plan;
+
 use std::collections::BTreeMap;
 
 use axum::{
@@ -40,7 +43,6 @@ use crate::{
         labels,
         lookup::{self, manager, service_networks},
         release,
-        swarm::local_images,
     },
 };
 

@@ -20,14 +20,16 @@ use swarm_model::{
     matrix::{Coverage, EdgeFilter, EdgeRow, MatrixQuery, SAMPLE_PERIOD, Sample, merge, steps},
 };
 
-use super::all_nodes::{self, POLL_TIMEOUT, failure_lines};
 use crate::{
     Api,
     http::{
         error::ApiError,
         request::{HandlerResult, Query, ok},
     },
-    routes::lookup,
+    routes::{
+        lookup,
+        swarm::all_nodes::{self, POLL_TIMEOUT, failure_lines},
+    },
 };
 
 /// A node is named in the warning if its history is shorter than the others' by so many seconds.

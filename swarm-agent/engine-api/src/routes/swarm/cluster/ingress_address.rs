@@ -9,8 +9,7 @@ use swarm_model::{
     types::ClusterSpec,
 };
 
-use super::all_nodes;
-use crate::{Api, http::error::ApiError};
+use crate::{Api, http::error::ApiError, routes::swarm::all_nodes};
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 

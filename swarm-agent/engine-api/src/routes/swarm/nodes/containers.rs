@@ -9,7 +9,6 @@ use swarm_api::{
 };
 use swarm_model::agent_call::{AgentRequest, ReplyItem};
 
-use super::all_nodes::{self, POLL_TIMEOUT};
 use crate::{
     Api, Role,
     access::Caller,
@@ -17,7 +16,10 @@ use crate::{
         error::ApiError,
         request::{HandlerResult, ok},
     },
-    routes::lookup,
+    routes::{
+        lookup,
+        swarm::all_nodes::{self, POLL_TIMEOUT},
+    },
 };
 
 /// Viewers share the nodes' replies for this long.

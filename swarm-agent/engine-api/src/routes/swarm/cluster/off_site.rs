@@ -15,12 +15,11 @@ use swarm_model::{
     types::{RestoreOrder, Volume},
 };
 
-use super::all_nodes;
 use crate::{
     Api,
     access::audit,
     http::request::{HandlerResult, Query, ok},
-    routes::lookup,
+    routes::{lookup, swarm::all_nodes},
 };
 
 pub(crate) async fn report(State(api): State<Api>, query: Query) -> HandlerResult {

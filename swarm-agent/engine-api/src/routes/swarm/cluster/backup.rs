@@ -15,6 +15,7 @@ use swarm_api::{
 use swarm_model::{autolock::SecretKey, backup_store::BackupStore};
 use tokio::sync::mpsc;
 
+use super::availability;
 use crate::{
     Api, HostRestore,
     http::{
@@ -22,7 +23,6 @@ use crate::{
         request::{HandlerResult, Query, ok},
     },
     preconditions,
-    routes::swarm::cluster::availability,
 };
 
 /// Chunks of a backup that wait until the manager has read the earlier ones.

@@ -13,7 +13,6 @@ use swarm_model::{
     types::{Node, NodeState, UserRole},
 };
 
-use super::all_nodes;
 use crate::{
     Api,
     access::Caller,
@@ -21,7 +20,7 @@ use crate::{
         error::ApiError,
         request::{HandlerResult, Query, ok},
     },
-    routes::lookup,
+    routes::{lookup, swarm::all_nodes},
     state::polls::Replies,
 };
 
