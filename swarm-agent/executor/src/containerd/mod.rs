@@ -12,6 +12,18 @@
 //! | `image`, `runtime` | pull, store, garbage collection; the OCI runtime and snapshotter |
 //! | `client`, `cgroup`, `shims` | the connection; processes that containerd has lost |
 //! | `deadline` | how long each call may take |
+//!
+//! # Lock order
+//!
+//! A caller that holds several [`KeyedLock`]s takes them from top to bottom.
+//!
+//! | lock | key | how many at once |
+//! |---|---|---|
+//! | `Engine::images` | `commit-` and a container's ID | one |
+//! | `Engine::containers` | a container's ID | one |
+//! | `Engine::mounting` | a volume's name | several, in the order of their names |
+//!
+//! The other keys of `Engine::images` (image names, digests and chain IDs) are held alone.
 
 mod cgroup;
 mod cleanup;
