@@ -121,7 +121,10 @@ impl Engine {
         }
         for key in unused {
             tracing::info!(snapshot = %key, "removing an unused snapshot");
-            let removed = self.remove_snapshot(&self.config.snapshotter, &key).await;
+            let removed = self
+                .images
+                .remove_snapshot(&self.config.snapshotter, &key)
+                .await;
             tolerate("remove a snapshot", removed)?;
         }
         Ok(())

@@ -89,7 +89,7 @@ impl Engine {
                     *delay = FIRST_DELAY;
                     engine.resync().await?;
                     Self::monitor_running(engine).await?;
-                    engine.publish(Event::Resynced);
+                    engine.events.publish(Event::Resynced);
                 }
             } else if envelope.topic == OOM_TOPIC {
                 Self::on_oom(engine, &envelope);
@@ -173,7 +173,7 @@ impl Engine {
             history.oom_killed = true;
             directory.record_history(history);
         }
-        self.publish(Event::OutOfMemory { id: id.clone() });
+        self.events.publish(Event::OutOfMemory { id: id.clone() });
     }
 
     /// Records an OOM kill that has happened while no agent listened.

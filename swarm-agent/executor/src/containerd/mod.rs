@@ -11,7 +11,7 @@
 //! | `container` | create, start, stop, delete, exec, health checks |
 //! | `image`, `runtime` | pull, store, garbage collection; the OCI runtime and snapshotter |
 //! | `client`, `cgroup`, `shims` | the connection; processes that containerd has lost |
-//! | `deadline` | how long each call may take |
+//! | `deadline`, `publisher` | how long each call may take; events for subscribers |
 //!
 //! # Lock order
 //!
@@ -19,11 +19,11 @@
 //!
 //! | lock | key | how many at once |
 //! |---|---|---|
-//! | `Engine::images` | `commit-` and a container's ID | one |
+//! | `Engine::commits` | a container's ID | one |
 //! | `Engine::containers` | a container's ID | one |
 //! | `Engine::mounting` | a volume's name | several, in the order of their names |
 //!
-//! The other keys of `Engine::images` (image names, digests and chain IDs) are held alone.
+//! A lock of [`ImageStore`] (an image name, a digest or a chain ID) is held alone.
 
 mod cgroup;
 mod cleanup;
@@ -34,6 +34,7 @@ mod events;
 pub(crate) mod image;
 mod operations;
 pub(crate) mod plugins;
+mod publisher;
 mod runtime;
 mod shims;
 mod trial;
@@ -62,7 +63,6 @@ use swarm_model::standalone::runtime::RuntimeOptions;
 use swarm_model::types::{LogDriver, ResourceRequirements, Ulimit};
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
-use tokio_stream::wrappers::BroadcastStream;
 
 use self::client::Api;
 use self::container::attach::Attachments;
@@ -70,20 +70,21 @@ use self::container::health::{Monitors, ProbeCounters};
 use self::container::oom_scores::OomScores;
 use self::container::unfinished::UnfinishedSet;
 use self::container::volumes::mounts::Claims;
-use self::image::pull::Pulls;
+use self::image::ImageStore;
+use self::publisher::Publisher;
 use crate::container_dir::ContainerDirs;
 use crate::executor::{
-    Attachment, Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor,
-    Exit, ProbeCounts, Runtime,
+    Attachment, Change, Container, DiskUsage, EventStream, ExecOutput, ExecStream, Executor, Exit,
+    ProbeCounts, Runtime,
 };
 use crate::host::HostFeatures;
 use crate::host::apparmor::AppArmor;
 use crate::oci::init;
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec, LogRotation};
-use crate::{ContainerFiles, Error, PullProgress, Volume};
+use crate::{ContainerFiles, Error, Volume};
 
-/// Events a slow listener may be behind before it gets [`Event::Resynced`].
+/// Events a slow listener may be behind before it gets [`Event::Resynced`](crate::Event::Resynced).
 const EVENT_BACKLOG: usize = 1024;
 
 /// Where containerd is and where this executor keeps its own files.
@@ -180,7 +181,7 @@ pub struct ContainerdExecutor {
 #[derive(Debug)]
 struct Engine {
     api: Api,
-    config: ContainerdConfig,
+    config: Arc<ContainerdConfig>,
     host: HostFeatures,
     apparmor: AppArmor,
     /// Those of the configuration, after the built-in ones.
@@ -194,9 +195,9 @@ struct Engine {
     secrets: SecretsTmpfs,
     /// Path on the host.
     init_binary: PathBuf,
-    pulls: Pulls,
-    /// Locks by image name, layer digest or chain ID.
-    images: KeyedLock,
+    images: Arc<ImageStore>,
+    /// Locks by container: one commit at a time may pause it.
+    commits: KeyedLock,
     /// Locks by container: creation, start, end and removal of one container exclude each other.
     containers: KeyedLock,
     /// Locks by volume: of those that are other file systems.
@@ -208,8 +209,7 @@ struct Engine {
     probes: ProbeCounters,
     freezes: crate::Freezes,
     attachments: Attachments,
-    events: broadcast::Sender<Event>,
-    pulling: broadcast::Sender<PullProgress>,
+    events: Publisher,
 }
 
 impl ContainerdExecutor {
@@ -226,7 +226,7 @@ impl ContainerdExecutor {
         }
         engine.repair().await?;
         engine.clean_up().await?;
-        engine.mark_earlier_pulls().await?;
+        engine.images.mark_earlier_pulls().await?;
         engine.clean_up_commits().await;
         engine.resync().await?;
         engine.release_leftover_volumes().await?;
@@ -247,7 +247,11 @@ impl ContainerdExecutor {
     /// Removes the images that [`ContainerdConfig::images`] gives up now, and returns their names.
     /// It happens by itself every ten minutes.
     pub async fn remove_unused_images(&self) -> Result<Vec<String>, Error> {
-        self.engine.gc_images(time::now()).await
+        let used_images = || self.engine.used_images();
+        self.engine
+            .images
+            .collect_garbage(time::now(), used_images)
+            .await
     }
 }
 
@@ -426,8 +430,7 @@ impl Executor for ContainerdExecutor {
     }
 
     fn events(&self) -> EventStream {
-        let events = BroadcastStream::new(self.engine.events.subscribe());
-        events.map(|event| event.unwrap_or(Event::Resynced)).boxed()
+        self.engine.events.subscribe()
     }
 
     async fn create_volume(
@@ -463,25 +466,36 @@ impl Engine {
         api.snapshotter(&config.snapshotter).await?;
         // Pipes of commands and mounts of images are below it.
         make_private(&config.run_dir).map_err(Error::file("protect", &config.run_dir))?;
+
+        let config = Arc::new(config);
+        let volumes = VolumeStore::open(&config.state_dir)?;
+        let host = runtime::host_features(&config).await;
+        let apparmor = AppArmor::new(Path::new("/"), config.apparmor);
+        let default_ulimits = runtime::default_ulimits(&config).await;
+        let directories = ContainerDirs::open(&config.state_dir)?;
+        let plugin_volumes =
+            PluginVolumes::open(&config.state_dir, config.plugins.clone(), volumes.clone())?;
         let own_init = || init::path(&config.state_dir);
-        let (volumes, plugins) = (
-            VolumeStore::open(&config.state_dir)?,
-            config.plugins.clone(),
-        );
+        let init_binary = config.init_binary.clone().unwrap_or_else(own_init);
+        let secrets = SecretsTmpfs::new(&config.run_dir);
+        let events = Publisher::new();
+
+        let images = ImageStore::new(api.clone(), Arc::clone(&config), events.clone());
+
         Ok(Self {
             api,
-            host: runtime::host_features(&config).await,
-            apparmor: AppArmor::new(Path::new("/"), config.apparmor),
-            default_ulimits: runtime::default_ulimits(&config).await,
-            directories: ContainerDirs::open(&config.state_dir)?,
-            plugin_volumes: PluginVolumes::open(&config.state_dir, plugins, volumes.clone())?,
-            volumes,
-            interrupts: broadcast::Sender::new(EVENT_BACKLOG),
-            secrets: SecretsTmpfs::new(&config.run_dir),
-            init_binary: config.init_binary.clone().unwrap_or_else(own_init),
             config,
-            pulls: Pulls::default(),
-            images: KeyedLock::default(),
+            host,
+            apparmor,
+            default_ulimits,
+            directories,
+            volumes,
+            plugin_volumes,
+            interrupts: broadcast::Sender::new(EVENT_BACKLOG),
+            secrets,
+            init_binary,
+            images: Arc::new(images),
+            commits: KeyedLock::default(),
             containers: KeyedLock::default(),
             mounting: KeyedLock::default(),
             claims: Claims::default(),
@@ -491,9 +505,12 @@ impl Engine {
             probes: ProbeCounters::default(),
             freezes: crate::Freezes::default(),
             attachments: Attachments::default(),
-            events: broadcast::Sender::new(EVENT_BACKLOG),
-            pulling: broadcast::Sender::new(EVENT_BACKLOG),
+            events,
         })
+    }
+
+    async fn run_image_gc(self: Arc<Self>) {
+        self.images.run_gc(|| self.used_images()).await;
     }
 
     /// Writes the built-in init, unless the operator has named another.
@@ -506,11 +523,6 @@ impl Engine {
 
     fn cgroups_path(&self, id: &ContainerId) -> String {
         format!("{}/{id}", self.config.cgroup_parent)
-    }
-
-    /// Sends an event to all subscribers. There may be none.
-    fn publish(&self, event: Event) {
-        drop(self.events.send(event));
     }
 }
 

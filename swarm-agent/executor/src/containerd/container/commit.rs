@@ -50,7 +50,10 @@ impl Engine {
             call: "diff",
             reason: "the layer has no diff ID".to_owned(),
         })?;
-        let image = self.add_layer(base, layer, &diff_id, new, lease.id()).await;
+        let image = self
+            .images
+            .add_layer(base, layer, &diff_id, new, lease.id())
+            .await;
         lease.end(false).await;
         image
     }
@@ -68,12 +71,12 @@ impl Engine {
     /// The snapshots of releases before 0.3.0 do not keep their image.
     async fn base_image(&self, id: &ContainerId, snapshot: &Info) -> Result<Selected, Error> {
         if let Some(kept) = snapshot.labels.get(KEEPS_IMAGE)
-            && let Some(base) = self.select(kept, kept, &mut Search::any()).await?
+            && let Some(base) = self.images.select(kept, kept, &mut Search::any()).await?
         {
             return Ok(base);
         }
         let image_id = self.record(id).await?.image_id;
-        Ok(self.find_image(&image_id).await?.selected)
+        Ok(self.images.find_image(&image_id).await?.selected)
     }
 
     async fn diff(
@@ -143,7 +146,7 @@ impl Engine {
     }
 
     pub(super) async fn lock_commit(&self, id: &ContainerId) -> OwnedMutexGuard<()> {
-        self.images.lock(&format!("commit-{id}")).await
+        self.commits.lock(id.as_str()).await
     }
 
     pub(super) async fn end_pause(&self, id: &ContainerId) -> Result<(), Error> {

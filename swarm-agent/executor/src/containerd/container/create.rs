@@ -19,7 +19,6 @@ use swarm_model::health_check::HealthPlan;
 use swarm_model::logs::driver::with_default;
 use swarm_model::standalone::runtime::RuntimeOptions;
 use swarm_model::types::{Mount, MountKind, Ulimit, VolumeDriver, VolumeMount};
-use tokio::sync::broadcast;
 use tonic::Code;
 
 use super::record::{Record, visible_labels};
@@ -31,6 +30,7 @@ use crate::Error;
 use crate::container_dir::{ContainerDir, write_file};
 use crate::containerd::image::content::KEEPS_IMAGE;
 use crate::containerd::image::store::LocalImage;
+use crate::containerd::publisher::Publisher;
 use crate::containerd::runtime::stored_runtime;
 use crate::containerd::{Engine, joined};
 use crate::executor::{EffectiveConfig, Event, Isolation};
@@ -53,7 +53,7 @@ impl Engine {
         mut setup: ContainerSetup,
     ) -> Result<(), Error> {
         setup.log_driver = with_default(setup.log_driver.take(), self.config.log_driver.as_ref());
-        let mut image = self.runnable_image(&setup.spec.image).await?;
+        let mut image = self.images.runnable_image(&setup.spec.image).await?;
         log_plugin::check(&self.config.plugins, setup.log_driver.as_ref()).await?;
         let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
         check_binds(&setup.spec).await?;
@@ -97,7 +97,7 @@ impl Engine {
         } else {
             of_plugins.keep();
             self.directories.directory(id).mark_lasting();
-            self.publish(Event::Created { id: id.clone() });
+            self.events.publish(Event::Created { id: id.clone() });
         }
         made
     }
@@ -179,7 +179,7 @@ impl Engine {
     ) -> Result<(), Error> {
         let directory = self.directories.directory(id);
         directory.mark_transient();
-        let removed = self.remove_snapshot(snapshotter, id.as_str()).await;
+        let removed = self.images.remove_snapshot(snapshotter, id.as_str()).await;
         removed.inspect_err(|error| {
             self.remove_later(id, snapshotter, error);
         })?;
@@ -270,7 +270,7 @@ struct Creation {
     image: LocalImage,
     directory: ContainerDir,
     volumes: VolumeStore,
-    events: broadcast::Sender<Event>,
+    events: Publisher,
     secrets: SecretsTmpfs,
     cgroups_path: String,
     init_binary: PathBuf,
@@ -466,7 +466,7 @@ impl Creation {
         let is_new = volume.created_at == now;
         if is_new {
             let (name, driver) = (name.clone(), VolumeDriver::Local);
-            drop(self.events.send(Event::VolumeCreated { name, driver }));
+            self.events.publish(Event::VolumeCreated { name, driver });
         }
         if volume.needs_mount() {
             return Ok(Content::AtStart);

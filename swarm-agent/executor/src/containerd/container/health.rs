@@ -210,7 +210,9 @@ impl Check {
     async fn publish(&self, status: HealthStatus) {
         tracing::info!(container = %self.id, ?status, "the health of a container has changed");
         let id = self.id.clone();
-        self.engine.publish(Event::HealthChanged { id, status });
+        self.engine
+            .events
+            .publish(Event::HealthChanged { id, status });
         if status == HealthStatus::Healthy {
             self.engine.record_healthy(&self.id).await;
         }

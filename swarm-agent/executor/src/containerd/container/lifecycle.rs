@@ -194,9 +194,9 @@ impl Engine {
             };
             directory.record_history_with(history.clone(), survives);
             if is_unreported_oom {
-                self.publish(Event::OutOfMemory { id: id.clone() });
+                self.events.publish(Event::OutOfMemory { id: id.clone() });
             }
-            self.publish(Event::Exited {
+            self.events.publish(Event::Exited {
                 id: id.clone(),
                 exit: exit.clone(),
             });
@@ -285,7 +285,7 @@ impl Engine {
             known => known?,
         };
         if killed.is_some() {
-            self.publish(Event::Signalled {
+            self.events.publish(Event::Signalled {
                 id: id.clone(),
                 signal,
             });
@@ -302,7 +302,7 @@ impl Engine {
         let is_sent = init.is_some_and(|init| cgroup::signal(&cgroups_path, init, signal));
         if is_sent {
             tracing::warn!(container = %id, signal, "the shim does not reply; signalled the container directly");
-            self.publish(Event::Signalled {
+            self.events.publish(Event::Signalled {
                 id: id.clone(),
                 signal,
             });
@@ -357,7 +357,7 @@ impl Engine {
             Err(_still_running) => self.force_kill(id).await?,
         };
         if !had_ended {
-            self.publish(Event::Stopped { id: id.clone() });
+            self.events.publish(Event::Stopped { id: id.clone() });
         }
         Ok(exit)
     }
@@ -403,7 +403,7 @@ impl Engine {
         if let Ok(reference) = ImageReference::parse(&record.setup.spec.image) {
             tolerate(
                 "record the use of an image",
-                self.touch_image(&reference).await,
+                self.images.touch_image(&reference).await,
             )?;
         }
         self.recover_misplaced_data(id, &record.setup.spec)?;
@@ -417,7 +417,7 @@ impl Engine {
         removed?;
         self.remove_task_volumes(id).await;
         self.monitors.forget(id);
-        self.publish(Event::Deleted { id: id.clone() });
+        self.events.publish(Event::Deleted { id: id.clone() });
         Ok(())
     }
 }

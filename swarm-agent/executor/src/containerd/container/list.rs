@@ -1,7 +1,7 @@
 //! Lists containers with their state, which combines containerd's containers and tasks with the
 //! recorded history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use containerd_client::services::v1::{
     Container as Stored, ListContainersRequest, ListTasksRequest,
@@ -45,6 +45,12 @@ impl Engine {
     pub(crate) async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
         let (record, task) = tokio::join!(self.record(id), self.task(id));
         Ok(self.container(id, record?, task?.as_ref()))
+    }
+
+    /// The IDs of the images of all containers.
+    pub(crate) async fn used_images(&self) -> Result<BTreeSet<String>, Error> {
+        let containers = self.list().await?.into_iter();
+        Ok(containers.map(|container| container.image_id).collect())
     }
 
     pub(crate) fn is_running_by_history(&self, id: &ContainerId) -> bool {

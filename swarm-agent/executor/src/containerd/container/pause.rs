@@ -23,7 +23,7 @@ impl Engine {
         let request = self.api.request(PauseTaskRequest { container_id });
         let paused = self.api.tasks().pause(request).await;
         paused.map_err(self.api.failed("pause task"))?;
-        self.publish(Event::Paused { id: id.clone() });
+        self.events.publish(Event::Paused { id: id.clone() });
         Ok(())
     }
 
@@ -71,7 +71,7 @@ impl Engine {
         let request = self.api.request(ResumeTaskRequest { container_id });
         let resumed = self.api.tasks().resume(request).await;
         resumed.map_err(self.api.failed("resume task"))?;
-        self.publish(Event::Resumed { id: id.clone() });
+        self.events.publish(Event::Resumed { id: id.clone() });
         Ok(())
     }
 }

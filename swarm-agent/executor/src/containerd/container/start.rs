@@ -37,7 +37,7 @@ impl Engine {
             Ok(pid) => {
                 self.attachments.started(id);
                 let (id, pid) = (id.clone(), *pid);
-                self.publish(Event::Started { id, pid });
+                self.events.publish(Event::Started { id, pid });
             }
             Err(Error::Start { exit_code, message }) => {
                 let exit = Exit {
@@ -53,7 +53,7 @@ impl Engine {
                 };
                 self.close_without_task(id, &record, failed).await?;
                 let id = id.clone();
-                self.publish(Event::Exited { id, exit });
+                self.events.publish(Event::Exited { id, exit });
             }
             // The container may run, and only the response was lost.
             Err(error) => {

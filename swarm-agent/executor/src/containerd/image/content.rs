@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
-use crate::containerd::Engine;
+use super::ImageStore;
 use crate::containerd::client::{Api, unless_missing};
 use crate::{BlobInfo, BlobStream, Error, PullFailure};
 
@@ -90,7 +90,7 @@ pub(crate) enum WriteError {
     Store(Error),
 }
 
-impl Engine {
+impl ImageStore {
     /// Stores a small blob, or adds the labels to the one that is there. Returns its digest.
     pub(super) async fn store_bytes(
         &self,
@@ -100,7 +100,7 @@ impl Engine {
     ) -> Result<String, Error> {
         let digest = sha256_digest(bytes);
         let blob = Blob::new(&digest, bytes.len() as u64, labels);
-        let _writing = self.images.lock(&digest).await;
+        let _writing = self.locks.lock(&digest).await;
         if self.api.has_content(&digest, lease).await? {
             return self.api.add_labels(&blob).await.map(|()| digest);
         }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
@@ -12,56 +11,63 @@ use swarm_agent_images::registry::{Repository, credentials_after};
 use swarm_executor_base::sys::time;
 use tokio::time::timeout;
 
+use super::ImageStore;
 use super::records::{is_dangling, last_used};
-use crate::containerd::Engine;
 use crate::{Error, Event, Image, ImageReference, PullFailure, RegistryCredentials, Timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
-impl Engine {
-    /// Until aborted.
-    pub(crate) async fn run_image_gc(self: Arc<Self>) {
+/// The IDs of the images that containers have, or why they are unknown.
+type UsedImages = Result<BTreeSet<String>, Error>;
+
+impl ImageStore {
+    /// Collects garbage until it is aborted.
+    pub(crate) async fn run_gc<F: Future<Output = UsedImages>>(&self, used_images: impl Fn() -> F) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if let Err(error) = self.gc_images(time::now()).await {
+            if let Err(error) = self.collect_garbage(time::now(), &used_images).await {
                 tracing::warn!(%error, "cannot garbage-collect unused images");
             }
         }
     }
 
-    /// Returns the names of the removed images.
-    pub(crate) async fn gc_images(&self, now: Timestamp) -> Result<Vec<String>, Error> {
+    /// Returns the names of the removed images. `used_images` is called again before each
+    /// removal.
+    pub(crate) async fn collect_garbage<F: Future<Output = UsedImages>>(
+        &self,
+        now: Timestamp,
+        used_images: impl Fn() -> F,
+    ) -> Result<Vec<String>, Error> {
         let retention = self.config.images;
         let disk = self.image_disk().await?;
         if !retention.is_above_threshold(disk) {
             return Ok(Vec::new());
         }
+
         let images = self.local_images().await?;
         // After the images, so that a container of any of them is seen.
-        let used = self.used_images().await?;
+        let used = used_images().await?;
         let uses = images.iter().map(|local| ImageUse {
             in_use: used.contains(&local.image.config_digest),
             pullable: local.image.pullable && !is_dangling(&local.stored.name),
             last_used: last_used(&local.stored),
             name: local.stored.name.clone(),
         });
-        let (mut removed, mut down) = (Vec::new(), BTreeSet::new());
+
+        let mut removed = Vec::new();
+        let mut down = BTreeSet::new();
         for unused in retention.removable(uses.collect(), disk, now) {
             let local = images.iter().find(|local| local.stored.name == unused.name);
             if let Some(local) = local
                 && self.can_pull_again(&local.image, &mut down).await
-                && self.collect_image(&local.image, unused.last_used).await?
+                && self
+                    .collect_image(&local.image, unused.last_used, &used_images)
+                    .await?
             {
                 removed.push(unused.name);
             }
         }
         Ok(removed)
-    }
-
-    /// The IDs of the images of all containers.
-    async fn used_images(&self) -> Result<BTreeSet<String>, Error> {
-        let containers = self.list().await?.into_iter();
-        Ok(containers.map(|container| container.image_id).collect())
     }
 
     /// `down` has the registries that did not respond in this round. They are not asked again.
@@ -120,21 +126,32 @@ impl Engine {
     }
 
     /// Removes the name of an image, unless that was used while its registry was asked.
-    async fn collect_image(&self, image: &Image, used_at: Timestamp) -> Result<bool, Error> {
-        let (name, image_id) = (image.reference.clone(), image.config_digest.clone());
+    async fn collect_image<F: Future<Output = UsedImages>>(
+        &self,
+        image: &Image,
+        used_at: Timestamp,
+        used_images: impl Fn() -> F,
+    ) -> Result<bool, Error> {
+        let name = image.reference.clone();
+        let image_id = image.config_digest.clone();
+
         // Under this lock a pull notes that the image is used now.
-        let _not_pulled = self.images.lock(&name).await;
+        let _not_pulled = self.locks.lock(&name).await;
         let current = self.stored_image(&name).await?;
         if current.is_none_or(|stored| last_used(&stored) != used_at)
-            || self.used_images().await?.contains(&image_id)
+            || used_images().await?.contains(&image_id)
         {
             return Ok(false);
         }
+
         tracing::info!(image = %name, last_used = time::rfc3339(used_at), "removing an unused image");
         self.delete_record(&name).await?;
+
         let left = self.local_images().await?;
-        let is_deleted = left.iter().all(|it| it.image.config_digest != image_id);
-        self.publish(Event::ImageCollected {
+        let is_deleted = left
+            .iter()
+            .all(|local| local.image.config_digest != image_id);
+        self.events.publish(Event::ImageCollected {
             name,
             image_id,
             is_deleted,

@@ -4,13 +4,13 @@
 use containerd_client::services::v1::Image as StoredImage;
 use swarm_agent_images::image::lookup::{is_in_repository, whole_id};
 
+use super::ImageStore;
 use super::lease::Lease;
 use super::records::{
     INDEX_LABEL, ORIGIN_LABEL, PARENT_LABEL, PLATFORM_LABEL, PUSHED, dangling_name, is_dangling,
     is_pulled, label, registry_digest, store_name, target,
 };
 use super::store::{LocalImage, if_readable, missing};
-use crate::containerd::Engine;
 use crate::{Error, Image, ImageReference};
 
 /// The local images that may stand in for a digest.
@@ -22,7 +22,7 @@ pub(super) enum Scope {
     Node,
 }
 
-impl Engine {
+impl ImageStore {
     pub(crate) async fn tag(&self, reference: &str, name: &ImageReference) -> Result<Image, Error> {
         let mut record = self.find_image(reference).await?.stored;
         let lease = Lease::temporary(&self.api).await?;
@@ -41,7 +41,7 @@ impl Engine {
     /// Saves the record of an image that is complete.
     pub(super) async fn name_and_find(&self, record: StoredImage) -> Result<Image, Error> {
         let name = record.name.clone();
-        let _naming = self.images.lock(&name).await;
+        let _naming = self.locks.lock(&name).await;
         self.name_image(record).await?;
         let local = self.named_image(&name).await?;
         Ok(local.ok_or_else(|| missing(&name))?.image)
@@ -116,7 +116,7 @@ impl Engine {
     pub(crate) async fn keep_image(&self, reference: &str) -> Result<(), Error> {
         let mut stored = self.find_image(reference).await?.stored;
         stored.name = dangling_name(target(&stored));
-        let _naming = self.images.lock(&stored.name).await;
+        let _naming = self.locks.lock(&stored.name).await;
         if self.stored_image(&stored.name).await?.is_some() {
             return Ok(());
         }
@@ -134,7 +134,7 @@ impl Engine {
         };
         let mut is_removed = false;
         for name in names {
-            let _naming = self.images.lock(&name).await;
+            let _naming = self.locks.lock(&name).await;
             is_removed |= self.delete_record(&name).await?;
         }
         is_removed.then_some(()).ok_or_else(|| missing(image))

@@ -12,7 +12,7 @@ use swarm_agent_images::registry::is_index;
 use swarm_executor_base::sys::time;
 use tonic::Code;
 
-use crate::containerd::Engine;
+use super::ImageStore;
 use crate::containerd::client::unless_missing;
 use crate::containerd::image::content::descriptor;
 use crate::{BlobInfo, Error, ImageReference, Timestamp};
@@ -95,7 +95,7 @@ pub(super) fn tagged_at(stored: &StoredImage) -> Timestamp {
     }
 }
 
-impl Engine {
+impl ImageStore {
     pub(super) async fn stored_image(&self, name: &str) -> Result<Option<StoredImage>, Error> {
         let name = name.to_owned();
         let request = self.api.request(GetImageRequest { name });

@@ -6,10 +6,10 @@ use swarm_agent_images::image::lookup::{by_digest, whole_id};
 use swarm_agent_images::image::{ImageConfig, ImageDefaults, chain_ids};
 use swarm_agent_images::registry::{Content, ImageManifest, Manifest, Search};
 
+use super::ImageStore;
 use super::records::{
     self, ORIGIN_LABEL, PARENT_LABEL, PUSHED, is_dangling, is_pulled, label, store_name,
 };
-use crate::containerd::Engine;
 use crate::{BlobInfo, Error, Image, ImageBlobs, ImageReference};
 
 /// A complete image: its layers are unpacked, or can be.
@@ -80,7 +80,7 @@ pub(super) fn missing(image: &str) -> Error {
     }
 }
 
-impl Engine {
+impl ImageStore {
     /// A name goes before an ID that begins like it.
     pub(crate) async fn find_image(&self, reference: &str) -> Result<LocalImage, Error> {
         if whole_id(reference).is_none()

@@ -12,16 +12,17 @@ use swarm_agent_images::image::chain_ids;
 use swarm_executor_base::sys::blocking::sync_tree;
 use tonic::Code;
 
+use super::ImageStore;
 use super::content::{Blob, UNCOMPRESSED_LABEL, descriptor};
 use super::lease::Lease;
 use super::store::{LocalImage, Selected, unusable};
 use crate::containerd::client::unless_missing;
-use crate::containerd::{Engine, joined};
+use crate::containerd::joined;
 use crate::{BlobInfo, Error};
 
 pub(crate) const EXTRACT_PREFIX: &str = "extract-";
 
-impl Engine {
+impl ImageStore {
     /// Finds an image, and unpacks it if a builder or another snapshotter has left that undone.
     pub(crate) async fn runnable_image(&self, reference: &str) -> Result<LocalImage, Error> {
         let image = self.find_image(reference).await?;
@@ -45,7 +46,7 @@ impl Engine {
         let chain = chain_ids(config.diff_ids());
         let mut parent = "";
         for ((layer, diff_id), name) in layers.iter().zip(config.diff_ids()).zip(&chain) {
-            let _unpacking = self.images.lock(name).await;
+            let _unpacking = self.locks.lock(name).await;
             if self.has_snapshot(name).await? {
                 let kind = format!("snapshots/{}", self.config.snapshotter);
                 self.api.keep(lease, name, &kind).await?;

@@ -71,7 +71,7 @@ impl Engine {
         })?;
         tracing::warn!(container = %id, volume = name, "the task's anonymous volume is kept under this name");
         let (name, driver) = (name.to_owned(), VolumeDriver::Local);
-        self.publish(Event::VolumeCreated { name, driver });
+        self.events.publish(Event::VolumeCreated { name, driver });
         Ok(())
     }
 }

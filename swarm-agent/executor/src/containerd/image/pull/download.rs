@@ -8,8 +8,8 @@ use swarm_agent_images::image::compose::PLUGIN_CONFIG;
 use swarm_agent_images::registry::{Content, Descriptor, Manifest, Search};
 
 use super::source::Source;
-use crate::containerd::Engine;
 use crate::containerd::client::Api;
+use crate::containerd::image::ImageStore;
 use crate::containerd::image::content::manifest_labels;
 use crate::containerd::image::store::Selected;
 use crate::{Image, PullFailure, PullStep};
@@ -19,7 +19,7 @@ const PARALLEL_DOWNLOADS: usize = 3;
 
 /// One image that is being pulled.
 pub(super) struct Download<'a> {
-    pub(super) engine: &'a Engine,
+    pub(super) store: &'a ImageStore,
     pub(super) source: Source<'a>,
     /// The complete reference, for reports.
     pub(super) image: &'a str,
@@ -28,11 +28,11 @@ pub(super) struct Download<'a> {
 
 impl Download<'_> {
     pub(super) fn api(&self) -> &Api {
-        &self.engine.api
+        &self.store.api
     }
 
     pub(super) fn report(&self, layer: &str, step: PullStep) {
-        self.engine.report(self.image, layer, step);
+        self.store.report(self.image, layer, step);
     }
 
     /// Finds a platform's image below a manifest or index, and stores its manifest and its
@@ -59,10 +59,12 @@ impl Download<'_> {
                         None => !search.is_foreign() || search.allows(&config),
                     };
                     if is_wanted {
-                        let engine = self.engine;
-                        engine.store_bytes(&config, [].into(), self.lease).await?;
-                        let (bytes, labels) = (&manifest.bytes, manifest_labels(&manifest));
-                        engine.store_bytes(bytes, labels, self.lease).await?;
+                        let store = self.store;
+                        store.store_bytes(&config, [].into(), self.lease).await?;
+                        let labels = manifest_labels(&manifest);
+                        store
+                            .store_bytes(&manifest.bytes, labels, self.lease)
+                            .await?;
                         return Ok(Selected::new(&manifest, parts, config));
                     }
                 }
@@ -108,7 +110,7 @@ impl Download<'_> {
             .try_collect::<()>()
             .await?;
         let unpacked = |layer: &str| self.report(layer, PullStep::Complete);
-        self.engine.unpack(image, self.lease, &unpacked).await?;
-        Ok(self.engine.name_and_find(record).await?)
+        self.store.unpack(image, self.lease, &unpacked).await?;
+        Ok(self.store.name_and_find(record).await?)
     }
 }

@@ -18,7 +18,7 @@ const REPORT_BYTES: u64 = 1 << 20;
 impl Download<'_> {
     pub(super) async fn layer(&self, layer: &BlobInfo) -> Result<(), PullFailure> {
         // Images share layers: two pulls of different images must not fetch the same one.
-        let _writing = self.engine.images.lock(&layer.digest).await;
+        let _writing = self.store.locks.lock(&layer.digest).await;
         let report = |step| self.report(&layer.digest, step);
         if self.api().has_content(&layer.digest, self.lease).await? {
             report(PullStep::Present);

@@ -11,13 +11,15 @@ mod source;
 
 use std::sync::Arc;
 
-use futures::FutureExt;
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt as _};
 use tokio::time::timeout;
 
 use self::download::Download;
-pub(crate) use self::in_flight::Pulls;
+pub(super) use self::in_flight::Pulls;
 use swarm_agent_images::image::lookup::whole_id;
 use swarm_agent_images::registry::{Manifest, Repository, Search, credentials_after, version};
+use tokio_stream::wrappers::BroadcastStream;
 
 use self::source::Source;
 use super::lease::Lease;
@@ -26,7 +28,7 @@ use super::records::{
     INDEX_LABEL, ORIGIN_LABEL, PLATFORM_LABEL, PULLED, label, new_record, store_name,
 };
 use super::store::if_readable;
-use crate::containerd::Engine;
+use crate::containerd::image::ImageStore;
 use crate::spec::PullRequest;
 use crate::{
     BlobSource, Error, Image, ImageReference, PullFailure, PullOutcome, PullProgress, PullStep,
@@ -50,7 +52,7 @@ impl Purpose {
     }
 }
 
-impl Engine {
+impl ImageStore {
     pub(crate) async fn pull(
         self: &Arc<Self>,
         request: &PullRequest,
@@ -62,8 +64,9 @@ impl Engine {
         }
         let key = (request.clone(), purpose.clone());
         let start = || {
-            let (engine, request) = (Arc::clone(self), request.clone());
-            async move { engine.pull_alone(&request, &purpose).await }.boxed()
+            let store = Arc::clone(self);
+            let request = request.clone();
+            async move { store.pull_alone(&request, &purpose).await }.boxed()
         };
         self.pulls.join(key, start).await
     }
@@ -82,7 +85,7 @@ impl Engine {
             .map_or_else(|| reference.to_owned(), ToString::to_string);
         let lease = Lease::begin(&self.api, &image).await?;
         let download = Download {
-            engine: self,
+            store: self,
             source: Source::Other(source),
             image: &image,
             lease: lease.id(),
@@ -165,7 +168,7 @@ impl Engine {
         platform: &str,
     ) -> Result<Option<Image>, Error> {
         let name = store_name(reference);
-        let _not_removed = self.images.lock(&name).await;
+        let _not_removed = self.locks.lock(&name).await;
         let named = if_readable(self.named_image(&name).await)?;
         if let Some(local) = named.filter(|it| label(&it.stored, PLATFORM_LABEL) == platform) {
             self.touch_image(reference).await?;
@@ -190,7 +193,7 @@ impl Engine {
         platform: &str,
     ) -> Result<Option<Image>, Error> {
         let name = store_name(image);
-        let _not_removed = self.images.lock(&name).await;
+        let _not_removed = self.locks.lock(&name).await;
         let found = self.with_digest(image, digest, platform, Scope::Node);
         let Some(local) = found.await? else {
             return Ok(None);
@@ -244,7 +247,7 @@ impl Engine {
         let lease = Lease::begin(&self.api, &store_name(image)).await?;
         let name = image.domain();
         let download = Download {
-            engine: self,
+            store: self,
             source: Source::Registry { repository, name },
             image: &image.to_string(),
             lease: lease.id(),
@@ -276,7 +279,9 @@ impl Engine {
     ) -> Result<Option<String>, PullFailure> {
         let timeouts = self.config.registries.timeouts;
         let outage = self.pulls.outage(image.domain()).filter(|_| has_copy);
-        let (engine, repository, image) = (Arc::clone(self), Arc::clone(repository), image.clone());
+        let store = Arc::clone(self);
+        let repository = Arc::clone(repository);
+        let image = image.clone();
         let lookup = async move {
             let (registry, limit) = (image.domain(), timeouts.with_copy);
             let digest = repository.digest(version(&image));
@@ -290,7 +295,7 @@ impl Engine {
             } else {
                 digest.await
             };
-            engine.pulls.record(registry, found.as_ref().err());
+            store.pulls.record(registry, found.as_ref().err());
             found
         };
         let Some(failure) = outage else {
@@ -303,9 +308,21 @@ impl Engine {
         }
     }
 
+    pub(crate) fn last_pull_failure(&self, image: &str) -> Option<PullFailure> {
+        self.pulls.last_failure(image)
+    }
+
+    /// Returns the steps of all pulls from now on. A slow listener misses some.
+    pub(crate) fn pull_progress(&self) -> BoxStream<'static, PullProgress> {
+        let steps = BroadcastStream::new(self.progress.subscribe());
+        steps
+            .filter_map(|step| std::future::ready(step.ok()))
+            .boxed()
+    }
+
     fn report(&self, image: &str, layer: &str, step: PullStep) {
         // There may be no listener.
-        drop(self.pulling.send(PullProgress {
+        drop(self.progress.send(PullProgress {
             image: image.to_owned(),
             layer: layer.to_owned(),
             step,

@@ -8,7 +8,7 @@ use swarm_agent_images::registry::{Manifest, is_digest};
 
 use super::ingest::invalid;
 use super::tree::search_for;
-use crate::containerd::Engine;
+use crate::containerd::image::ImageStore;
 use crate::containerd::image::content::manifest_labels;
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::new_record;
@@ -18,7 +18,7 @@ use crate::{BlobInfo, ByteStream, Error, Image, ImageReference};
 /// Of each image, its name and the digest of its manifest or index.
 type Listed = Vec<(Option<ImageReference>, String)>;
 
-impl Engine {
+impl ImageStore {
     pub(crate) async fn load(
         &self,
         archive: ByteStream,

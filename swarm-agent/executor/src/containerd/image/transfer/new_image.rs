@@ -11,7 +11,7 @@ use swarm_agent_images::registry::{Manifest, Platform};
 use swarm_executor_base::sys::time;
 
 use super::ingest::invalid;
-use crate::containerd::Engine;
+use crate::containerd::image::ImageStore;
 use crate::containerd::image::content::manifest_labels;
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::{PARENT_LABEL, new_record};
@@ -19,7 +19,7 @@ use crate::containerd::image::store::{Selected, missing, unusable};
 use crate::containerd::image::unpack::sync_directory;
 use crate::{BlobInfo, ByteStream, Error, Image, ImageBlobs, NewImage};
 
-impl Engine {
+impl ImageStore {
     pub(crate) async fn import(
         &self,
         files: ByteStream,

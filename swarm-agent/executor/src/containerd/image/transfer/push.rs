@@ -5,7 +5,7 @@ use swarm_agent_images::registry::{Content, Repository, Uploaded, version};
 use tokio::sync::mpsc;
 
 use super::tree::Tree;
-use crate::containerd::Engine;
+use crate::containerd::image::ImageStore;
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::{INDEX_LABEL, ORIGIN_LABEL, PUSHED, target};
 use crate::containerd::image::store::missing;
@@ -22,7 +22,7 @@ type Progress = mpsc::Sender<(String, PushStep)>;
 
 /// One image that is being pushed.
 struct Push<'a> {
-    engine: &'a Engine,
+    store: &'a ImageStore,
     name: &'a ImageReference,
     repository: Repository,
     /// The images of this node, of which the registry may have some in other repositories.
@@ -30,7 +30,7 @@ struct Push<'a> {
     progress: &'a Progress,
 }
 
-impl Engine {
+impl ImageStore {
     pub(crate) async fn push(
         &self,
         request: &PullRequest,
@@ -46,7 +46,7 @@ impl Engine {
         let repository = Repository::to_push(&self.config.registries, &name, request.auth.as_ref());
         let known = self.local_images().await?.into_iter();
         let push = Push {
-            engine: self,
+            store: self,
             name: &name,
             repository: repository.map_err(Error::Registry)?,
             known: known.map(|local| local.image).collect(),
@@ -66,7 +66,7 @@ impl Engine {
         local: &str,
         digest: &str,
     ) -> Result<(), Error> {
-        let _naming = self.images.lock(name).await;
+        let _naming = self.locks.lock(name).await;
         let current = self.stored_image(name).await?;
         let Some(stored) = current.filter(|current| target(current) == local) else {
             return Ok(());
@@ -132,7 +132,7 @@ impl Push<'_> {
     }
 
     async fn open(&self, blob: &BlobInfo) -> Result<BlobStream, PullFailure> {
-        Ok(self.engine.api.stream_content(&blob.digest, 0).await?)
+        Ok(self.store.api.stream_content(&blob.digest, 0).await?)
     }
 
     fn counted(&self, layer: &BlobInfo, chunks: BlobStream) -> BlobStream {

@@ -8,15 +8,15 @@ use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use swarm_agent_images::image::archive::{Saved, blob_path, documents};
 use swarm_agent_images::registry::Manifest;
 
-use crate::containerd::Engine;
 use crate::containerd::client::Api;
+use crate::containerd::image::ImageStore;
 use crate::containerd::image::lease::Lease;
 use crate::{ByteStream, Error, ImageReference};
 
 const BLOCK_BYTES: u64 = 512;
 static ZEROS: [u8; 1024] = [0; 1024];
 
-impl Engine {
+impl ImageStore {
     pub(crate) async fn save(
         &self,
         references: &[String],

@@ -2,7 +2,7 @@
 
 use swarm_agent_images::registry::{Content, Manifest, Search, foreign_platform};
 
-use crate::containerd::Engine;
+use crate::containerd::image::ImageStore;
 use crate::containerd::image::records::target;
 use crate::containerd::image::store::{LocalImage, unusable};
 use crate::{BlobInfo, Error, ImageBlobs};
@@ -38,7 +38,7 @@ pub(super) fn search_for(platform: &str) -> Result<Search, Error> {
     }
 }
 
-impl Engine {
+impl ImageStore {
     pub(super) async fn tree(&self, top: &str) -> Result<Tree, Error> {
         let (mut tree, mut pending) = (Tree::default(), vec![top.to_owned()]);
         while let Some(digest) = pending.pop() {

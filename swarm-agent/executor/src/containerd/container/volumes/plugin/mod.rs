@@ -80,7 +80,7 @@ impl Engine {
             }
             if is_new {
                 let driver = volume.driver;
-                self.publish(Event::VolumeCreated { name, driver });
+                self.events.publish(Event::VolumeCreated { name, driver });
             }
         }
         Ok(new)
