@@ -18,7 +18,7 @@ use crate::spec::ContainerId;
 impl Engine {
     /// Replaces the histories that a power cut has damaged, and reports damaged records.
     pub(crate) async fn repair(&self) -> Result<(), Error> {
-        for stored in self.stored_containers().await? {
+        for stored in self.containers.stored_containers().await? {
             if let Some(error) = Record::damage(&stored) {
                 tracing::warn!(
                     container = %stored.id, %error,
@@ -28,7 +28,7 @@ impl Engine {
             if let Some(record) = Record::from_stored(&stored)
                 && let Ok(id) = ContainerId::new(stored.id)
             {
-                let directory = self.directories.directory(&id);
+                let directory = self.containers.directory(&id);
                 directory.repair();
                 directory.link_log();
                 // Releases before 0.4.0 did not note them.
@@ -42,7 +42,7 @@ impl Engine {
     /// What cannot be removed now stays until the next start.
     pub(crate) async fn clean_up(&self) -> Result<(), Error> {
         tolerate("remove a lease", self.api.clean_up_leases().await)?;
-        let containers = self.stored_containers().await?;
+        let containers = self.containers.stored_containers().await?;
         let known: BTreeSet<&str> = containers.iter().map(|stored| stored.id.as_str()).collect();
         tolerate("remove a task", self.clean_up_tasks(&known).await)?;
         let used: BTreeSet<&str> = containers
@@ -61,9 +61,9 @@ impl Engine {
     }
 
     fn clean_up_directories(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
-        let transient = self.directories.transient_ids()?;
+        let transient = self.containers.directories().transient_ids()?;
         for id in &transient {
-            let directory = self.directories.directory(id);
+            let directory = self.containers.directory(id);
             if known.contains(id.as_str()) {
                 directory.mark_lasting();
             } else {
@@ -71,10 +71,10 @@ impl Engine {
                 tolerate("remove a directory", directory.remove())?;
             }
         }
-        for id in self.directories.ids()? {
+        for id in self.containers.directories().ids()? {
             if !known.contains(id.as_str()) && !transient.contains(&id) {
                 tracing::warn!(
-                    container = %id, directory = %self.directories.directory(&id).path().display(),
+                    container = %id, directory = %self.containers.directory(&id).path().display(),
                     "containerd does not have this container; its log and volumes are kept. If containerd's disk is missing, mount it and restart containerd and the agent; otherwise delete the directory"
                 );
             }
@@ -83,7 +83,7 @@ impl Engine {
     }
 
     async fn clean_up_tasks(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
-        let tasks = self.tasks_by_id().await?;
+        let tasks = self.containers.tasks_by_id().await?;
         shims::kill_idle(&self.config.socket, &self.config.namespace, |id| {
             tasks.contains_key(id)
         });

@@ -163,8 +163,8 @@ impl Engine {
     /// Records that the kernel has killed a process of a running container. Once the exit is
     /// recorded, the cgroup has been asked already.
     async fn record_oom(&self, id: &ContainerId, at: Timestamp) {
-        let _recording = self.containers.lock(id.as_str()).await;
-        let directory = self.directories.directory(id);
+        let _recording = self.containers.lock(id).await;
+        let directory = self.containers.directory(id);
         let mut history = directory.history();
         if !history.is_running() || Some(at) < history.started_at {
             return;
@@ -180,7 +180,7 @@ impl Engine {
     async fn resync_oom(&self, id: &ContainerId, record: &Record) {
         let at = time::now();
         if cgroup::was_oom_killed(&record.cgroups_path)
-            && !self.directories.directory(id).history().oom_killed
+            && !self.containers.directory(id).history().oom_killed
         {
             self.record_oom(id, at).await;
         }
@@ -189,8 +189,8 @@ impl Engine {
     /// Compares containerd's tasks with the recorded history of each container, and records what is
     /// missing.
     pub(crate) async fn resync(&self) -> Result<(), Error> {
-        let mut tasks = self.tasks_by_id().await?;
-        for stored in self.stored_containers().await? {
+        let mut tasks = self.containers.tasks_by_id().await?;
+        for stored in self.containers.stored_containers().await? {
             let Ok(id) = ContainerId::new(&stored.id) else {
                 continue;
             };
@@ -209,7 +209,7 @@ impl Engine {
                 let at = timestamp(task.exited_at);
                 match self.record_exit(id, task.exit_status, at).await {
                     Err(Error::NotRunning { .. }) => {
-                        let _undoing = self.containers.lock(id.as_str()).await;
+                        let _undoing = self.containers.lock(id).await;
                         self.discard_task(id).await
                     }
                     recorded => recorded.map(drop),
@@ -226,8 +226,8 @@ impl Engine {
 
     /// Records the start of a running container if the agent died before it could do so.
     async fn adopt(&self, id: &ContainerId) {
-        let _adopting = self.containers.lock(id.as_str()).await;
-        let directory = self.directories.directory(id);
+        let _adopting = self.containers.lock(id).await;
+        let directory = self.containers.directory(id);
         let mut history = directory.history();
         if history.started_at.is_none() && directory.exists() {
             history.started_at = Some(time::now());
@@ -239,8 +239,9 @@ impl Engine {
     /// container can be started again. A start that is in progress holds the lock, so its task is
     /// not touched.
     pub(crate) async fn undo_start(&self, id: &ContainerId) -> Result<(), Error> {
-        let _undoing = self.containers.lock(id.as_str()).await;
+        let _undoing = self.containers.lock(id).await;
         let created = self
+            .containers
             .task(id)
             .await?
             .is_some_and(|t| t.status() == TaskStatus::Created);
@@ -252,10 +253,13 @@ impl Engine {
 
     /// Marks a started container without a task as ended.
     pub(crate) async fn close(&self, id: &ContainerId) -> Result<(), Error> {
-        let _closing = self.containers.lock(id.as_str()).await;
-        let history = self.directories.directory(id).history();
-        if history.started_at.is_some() && !history.closed && self.task(id).await?.is_none() {
-            let record = self.record(id).await?;
+        let _closing = self.containers.lock(id).await;
+        let history = self.containers.directory(id).history();
+        if history.started_at.is_some()
+            && !history.closed
+            && self.containers.task(id).await?.is_none()
+        {
+            let record = self.containers.record(id).await?;
             self.close_without_task(id, &record, history).await?;
         }
         Ok(())

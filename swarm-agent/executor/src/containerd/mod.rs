@@ -20,7 +20,7 @@
 //! | lock | key | how many at once |
 //! |---|---|---|
 //! | `Engine::commits` | a container's ID | one |
-//! | `Engine::containers` | a container's ID | one |
+//! | [`ContainerStore::lock`] | a container's ID | one |
 //! | `Engine::mounting` | a volume's name | several, in the order of their names |
 //!
 //! A lock of [`ImageStore`] (an image name, a digest or a chain ID) is held alone.
@@ -68,6 +68,7 @@ use self::client::Api;
 use self::container::attach::Attachments;
 use self::container::health::{Monitors, ProbeCounters};
 use self::container::oom_scores::OomScores;
+use self::container::store::ContainerStore;
 use self::container::unfinished::UnfinishedSet;
 use self::container::volumes::mounts::Claims;
 use self::image::ImageStore;
@@ -186,7 +187,7 @@ struct Engine {
     apparmor: AppArmor,
     /// Those of the configuration, after the built-in ones.
     default_ulimits: Vec<Ulimit>,
-    directories: ContainerDirs,
+    containers: Arc<ContainerStore>,
     volumes: VolumeStore,
     plugin_volumes: PluginVolumes,
     /// The containers that are to stop waiting for a plugin.
@@ -198,8 +199,6 @@ struct Engine {
     images: Arc<ImageStore>,
     /// Locks by container: one commit at a time may pause it.
     commits: KeyedLock,
-    /// Locks by container: creation, start, end and removal of one container exclude each other.
-    containers: KeyedLock,
     /// Locks by volume: of those that are other file systems.
     mounting: KeyedLock,
     claims: Claims,
@@ -247,7 +246,7 @@ impl ContainerdExecutor {
     /// Removes the images that [`ContainerdConfig::images`] gives up now, and returns their names.
     /// It happens by itself every ten minutes.
     pub async fn remove_unused_images(&self) -> Result<Vec<String>, Error> {
-        let used_images = || self.engine.used_images();
+        let used_images = || self.engine.containers.used_images();
         self.engine
             .images
             .collect_garbage(time::now(), used_images)
@@ -338,7 +337,7 @@ impl Executor for ContainerdExecutor {
     }
 
     fn warnings(&self, id: &ContainerId) -> Vec<String> {
-        let text = std::fs::read_to_string(self.engine.directories.directory(id).warnings());
+        let text = std::fs::read_to_string(self.engine.containers.directory(id).warnings());
         text.unwrap_or_default()
             .lines()
             .map(str::to_owned)
@@ -346,7 +345,7 @@ impl Executor for ContainerdExecutor {
     }
 
     fn log_losses(&self, id: &ContainerId) -> LogLosses {
-        LogLosses::read(&self.engine.directories.directory(id).log())
+        LogLosses::read(&self.engine.containers.directory(id).log())
     }
 
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
@@ -386,15 +385,18 @@ impl Executor for ContainerdExecutor {
     }
 
     fn has_directory(&self, id: &ContainerId) -> bool {
-        self.engine.directories.directory(id).exists()
+        self.engine.containers.directory(id).exists()
     }
 
     async fn list(&self) -> Result<Vec<Container>, Error> {
-        self.engine.list().await
+        let containers = self.engine.containers.list().await?;
+        let with_health = |container| self.engine.monitors.with_health(container);
+        Ok(containers.into_iter().map(with_health).collect())
     }
 
     async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
-        self.engine.inspect(id).await
+        let container = self.engine.containers.inspect(id).await?;
+        Ok(self.engine.monitors.with_health(container))
     }
 
     async fn exec(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecOutput, Error> {
@@ -425,7 +427,7 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn logs(&self, id: &ContainerId, query: &LogQuery) -> Result<LogStream, Error> {
-        let record = self.engine.record(id).await?;
+        let record = self.engine.containers.record(id).await?;
         self.engine.read_log(id, &record, query.clone())
     }
 
@@ -480,6 +482,7 @@ impl Engine {
         let secrets = SecretsTmpfs::new(&config.run_dir);
         let events = Publisher::new();
 
+        let containers = Arc::new(ContainerStore::new(api.clone(), directories));
         let images = ImageStore::new(api.clone(), Arc::clone(&config), events.clone());
 
         Ok(Self {
@@ -488,7 +491,7 @@ impl Engine {
             host,
             apparmor,
             default_ulimits,
-            directories,
+            containers,
             volumes,
             plugin_volumes,
             interrupts: broadcast::Sender::new(EVENT_BACKLOG),
@@ -496,7 +499,6 @@ impl Engine {
             init_binary,
             images: Arc::new(images),
             commits: KeyedLock::default(),
-            containers: KeyedLock::default(),
             mounting: KeyedLock::default(),
             claims: Claims::default(),
             unfinished: UnfinishedSet::default(),
@@ -510,7 +512,7 @@ impl Engine {
     }
 
     async fn run_image_gc(self: Arc<Self>) {
-        self.images.run_gc(|| self.used_images()).await;
+        self.images.run_gc(|| self.containers.used_images()).await;
     }
 
     /// Writes the built-in init, unless the operator has named another.

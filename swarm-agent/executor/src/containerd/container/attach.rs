@@ -114,9 +114,9 @@ impl Engine {
         id: &ContainerId,
         spec: AttachSpec,
     ) -> Result<Attachment, Error> {
-        let _attaching = engine.containers.lock(id.as_str()).await;
-        let record = engine.record(id).await?;
-        let history = engine.directories.directory(id).history();
+        let _attaching = engine.containers.lock(id).await;
+        let record = engine.containers.record(id).await?;
+        let history = engine.containers.directory(id).history();
         let can_start = record.setup.standalone.is_some() || !history.closed;
         let mut connection = None;
         if spec.stream && history.is_running() {
@@ -128,7 +128,7 @@ impl Engine {
         if spec.logs {
             check_log_is_kept(&record)?;
         }
-        let log = spec.logs.then(|| engine.directories.directory(id).log());
+        let log = spec.logs.then(|| engine.containers.directory(id).log());
         // The log of a running container is read up to where the log shim takes over.
         let (earlier, log) = match connection {
             Some(_) => (stream::empty().boxed(), log),
@@ -182,7 +182,7 @@ impl Engine {
         mut query: LogQuery,
     ) -> Result<LogStream, Error> {
         check_log_is_kept(record)?;
-        let directory = self.directories.directory(id);
+        let directory = self.containers.directory(id);
         let (log, first) = (directory.log(), directory.history());
         query.follow &= first.started_at.is_some() || record.setup.standalone.is_none();
         let ended = move || {

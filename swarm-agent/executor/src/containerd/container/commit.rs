@@ -30,7 +30,7 @@ impl Engine {
         new: &NewImage,
         pause: bool,
     ) -> Result<Image, Error> {
-        let snapshotter = self.stored(id).await?.snapshotter;
+        let snapshotter = self.containers.stored(id).await?.snapshotter;
         let snapshot = self.snapshot_info(&snapshotter, id).await?;
         let base = self.base_image(id, &snapshot).await?;
         let lease = Lease::temporary(&self.api).await?;
@@ -75,7 +75,7 @@ impl Engine {
         {
             return Ok(base);
         }
-        let image_id = self.record(id).await?.image_id;
+        let image_id = self.containers.record(id).await?.image_id;
         Ok(self.images.find_image(&image_id).await?.selected)
     }
 
@@ -99,10 +99,13 @@ impl Engine {
             .prepare(self.api.leased(base, lease))
             .await;
         let base = base.map_err(self.api.failed("prepare snapshot"))?;
-        let (base, created_at) = (base.into_inner().mounts, self.record(id).await?.created_at);
+        let (base, created_at) = (
+            base.into_inner().mounts,
+            self.containers.record(id).await?.created_at,
+        );
         let scratch = self.config.run_dir.join(format!("base-{lease}"));
         blocking(|| init_files::add(&base, &scratch, created_at))?;
-        let own = self.snapshot_mounts(id).await?;
+        let own = self.containers.snapshot_mounts(id).await?;
         let diff = DiffRequest {
             left: base.into_iter().map(read_only).collect(),
             right: own.into_iter().map(read_only).collect(),
@@ -132,7 +135,7 @@ impl Engine {
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let _alone = self.lock_commit(id).await;
-        if self.inspect(id).await?.paused {
+        if self.containers.inspect(id).await?.paused {
             return work.await;
         }
         let marker = self.commits_dir().join(id.as_str());

@@ -58,12 +58,12 @@ impl Engine {
         let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
         check_binds(&setup.spec).await?;
         let snapshotter = &self.config.snapshotter;
-        let removing = self.containers.lock(id.as_str()).await;
+        let removing = self.containers.lock(id).await;
         self.finish_removal(id, snapshotter).await?;
         drop(removing);
         let of_plugins = self.create_plugin_volumes(id, &mut setup.spec, &completed);
         let of_plugins = of_plugins.await?;
-        let _creating = self.containers.lock(id.as_str()).await;
+        let _creating = self.containers.lock(id).await;
         let mounted = self.mounted_volumes(&setup.spec)?;
         let _mounting = self.lock_volumes(&mounted).await;
         // What cannot be changed now is tried again, and reported, at the start.
@@ -96,7 +96,7 @@ impl Engine {
             }
         } else {
             of_plugins.keep();
-            self.directories.directory(id).mark_lasting();
+            self.containers.directory(id).mark_lasting();
             self.events.publish(Event::Created { id: id.clone() });
         }
         made
@@ -156,15 +156,15 @@ impl Engine {
     async fn new_directory(&self, id: &ContainerId) -> Result<ContainerDir, Error> {
         // A creation that ran beside this one may have failed since.
         self.finish_removal(id, &self.config.snapshotter).await?;
-        let created = self.directories.create(id);
+        let created = self.containers.directories().create(id);
         if !matches!(created, Err(Error::ContainerExists { .. })) {
             return created;
         }
-        match self.stored(id).await {
+        match self.containers.stored(id).await {
             Ok(_) => created,
             Err(Error::NoSuchContainer { .. }) => {
                 self.remove_files(id, &self.config.snapshotter).await?;
-                self.directories.create(id)
+                self.containers.directories().create(id)
             }
             Err(error) => Err(error),
         }
@@ -177,7 +177,7 @@ impl Engine {
         id: &ContainerId,
         snapshotter: &str,
     ) -> Result<(), Error> {
-        let directory = self.directories.directory(id);
+        let directory = self.containers.directory(id);
         directory.mark_transient();
         let removed = self.images.remove_snapshot(snapshotter, id.as_str()).await;
         removed.inspect_err(|error| {

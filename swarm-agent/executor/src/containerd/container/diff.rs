@@ -20,8 +20,8 @@ use crate::spec::ContainerId;
 impl Engine {
     pub(crate) async fn changes(&self, id: &ContainerId) -> Result<Vec<Change>, Error> {
         // Says which container is missing.
-        self.record(id).await?;
-        let mounts = self.snapshot_mounts(id).await?;
+        self.containers.record(id).await?;
+        let mounts = self.containers.snapshot_mounts(id).await?;
         let directories = |name: &str| -> Vec<PathBuf> {
             let mut options = mounts.iter().flat_map(|mount| &mount.options);
             let found = options.find_map(|option| option.strip_prefix(name));

@@ -134,7 +134,7 @@ impl Engine {
                 deleted.and_then(|()| Err(engine.api.timed_out("exec", "the reply came too late")))
             }
             Ok(Some(_)) => engine.start_exec(id, &exec_id).await,
-            Ok(None) => Err(engine.not_running(id).await),
+            Ok(None) => Err(engine.containers.not_running(id).await),
             Err(status) if status.message().contains("paused state") => {
                 Err(Error::Paused { id: id.clone() })
             }
@@ -293,7 +293,9 @@ impl Engine {
 
     /// The container's own process with the command's changes.
     async fn exec_process(&self, id: &ContainerId, spec: &ExecSpec) -> Result<Process, Error> {
-        let process = runtime_spec(&self.stored(id).await?)?.process_mut().take();
+        let process = runtime_spec(&self.containers.stored(id).await?)?
+            .process_mut()
+            .take();
         let mut process = process.ok_or_else(|| oci::unreadable("it has no process"))?;
         let env = process.env_mut().get_or_insert_default();
         if spec.tty {
@@ -318,7 +320,7 @@ impl Engine {
         if let Some(name) = &spec.user {
             let accounts = self.running_root(id).await?.accounts()?;
             // As under Docker, every user gets the container's `--group-add`.
-            let groups = self.record(id).await?.setup.spec.groups;
+            let groups = self.containers.record(id).await?.setup.spec.groups;
             process.set_user(process::user(&user::resolve(&accounts, name, &groups)?));
             // A container of release 0.2.0 whose user is not root has only this set.
             if let Some(mut sets) = process.capabilities().clone() {
@@ -339,14 +341,14 @@ impl Engine {
         if secret_env::split(process.args().as_deref().unwrap_or_default()).is_none() {
             return Ok(None);
         }
-        let task = self.task(id).await?;
+        let task = self.containers.task(id).await?;
         Ok(task.and_then(|task| blocking(|| command::fault(task.pid, process))))
     }
 
     /// The file system as the container has it now, accounts that were added since its start
     /// included.
     async fn running_root(&self, id: &ContainerId) -> Result<Root, Error> {
-        let task = self.task(id).await?;
+        let task = self.containers.task(id).await?;
         let task = task.ok_or_else(|| Error::NotRunning { id: id.clone() })?;
         Root::open(Path::new(&format!("/proc/{}/root", task.pid)))
     }

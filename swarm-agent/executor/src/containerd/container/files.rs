@@ -36,9 +36,9 @@ const NONE: Option<&str> = None;
 impl Engine {
     pub(crate) async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error> {
         // A second mount of a running container's overlay would clear its work directory.
-        let lock = self.containers.lock(id.as_str()).await;
-        let mut container = self.inspect(id).await?;
-        let oci = runtime_spec(&self.stored(id).await?)?;
+        let lock = self.containers.lock(id).await;
+        let mut container = self.containers.inspect(id).await?;
+        let oci = runtime_spec(&self.containers.stored(id).await?)?;
         container.effective.apply(&mut container.spec);
         let user = owner(&oci).filter(|_| !container.spec.user.is_empty());
         if let Status::Running { pid, .. } = container.status {
@@ -54,13 +54,13 @@ impl Engine {
                 lock: None,
             });
         }
-        let snapshot = self.snapshot_mounts(id).await?;
+        let snapshot = self.containers.snapshot_mounts(id).await?;
         let holder = self.plugin_volumes.holder(id)?;
         let sources = self.mount_plugin_volumes(id, holder.name(), &container.spec);
         let sources = sources.await?;
         let volumes = self.mounted_volumes(&container.spec)?;
         let _mounting = self.lock_volumes(&volumes).await;
-        let place = self.directories.directory(id).scratch();
+        let place = self.containers.directory(id).scratch();
         let made = self.make_mount_sources(id, &container.spec, sources).await;
         let assembled = made.and_then(|()| {
             let mounted = blocking(|| in_own_thread(|| assemble(&snapshot, &oci, &place)));

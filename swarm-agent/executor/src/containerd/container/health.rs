@@ -25,7 +25,7 @@ use super::exec::kill_session;
 use super::pause::is_paused;
 use super::record::Record;
 use crate::containerd::Engine;
-use crate::executor::{Event, ExecStream, ProbeCounts};
+use crate::executor::{Container, Event, ExecStream, ProbeCounts};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, SIGKILL, Timestamp};
 
@@ -57,6 +57,15 @@ impl Monitors {
     pub(crate) fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
         let monitors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         monitors.get(id).map(|monitor| monitor.health.clone())
+    }
+
+    /// Adds a container's current health to it, if that is checked.
+    pub(crate) fn with_health(&self, mut container: Container) -> Container {
+        if container.health_plan.is_some() {
+            let health = self.health(&container.id);
+            container.health = health.map(|health| health.borrow().clone());
+        }
+        container
     }
 
     /// Adds a monitor unless the container has one.
@@ -97,15 +106,15 @@ impl ProbeCounters {
 impl Engine {
     /// Starts to check every container that runs. Those that are checked already are left alone.
     pub(crate) async fn monitor_running(engine: &Arc<Self>) -> Result<(), Error> {
-        let tasks = engine.tasks_by_id().await?;
-        for stored in engine.stored_containers().await? {
+        let tasks = engine.containers.tasks_by_id().await?;
+        for stored in engine.containers.stored_containers().await? {
             let task = tasks.get(&stored.id);
             let runs =
                 task.is_some_and(|task| task.status() == TaskStatus::Running || is_paused(task));
             if let Some(record) = Record::from_stored(&stored)
                 && let Ok(id) = ContainerId::new(stored.id)
                 // containerd knows no status if the shim hangs.
-                && (runs || engine.is_running_by_history(&id))
+                && (runs || engine.containers.is_running_by_history(&id))
             {
                 engine.add_oom_score(&id, &record);
                 Self::monitor(engine, &id, record);
@@ -119,7 +128,7 @@ impl Engine {
         let Some(plan) = record.health else {
             return;
         };
-        let history = engine.directories.directory(id).history();
+        let history = engine.containers.directory(id).history();
         let started_at = history.started_at.unwrap_or(record.created_at);
         engine.monitors.ensure(id, || {
             let (sender, health) = watch::channel(Health::resumed(history.was_healthy));
@@ -137,8 +146,8 @@ impl Engine {
 
     /// Remembers that a probe has succeeded, for the agent that comes after this one.
     async fn record_healthy(&self, id: &ContainerId) {
-        let _noting = self.containers.lock(id.as_str()).await;
-        let directory = self.directories.directory(id);
+        let _noting = self.containers.lock(id).await;
+        let directory = self.containers.directory(id);
         let mut history = directory.history();
         history.was_healthy = true;
         directory.record_history(history);

@@ -2,20 +2,16 @@
 //! directory before containerd's task is deleted, so an agent that is killed in between repeats the
 //! step and loses nothing.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use containerd_client::services::v1::snapshots::MountsRequest;
-use containerd_client::services::v1::{DeleteTaskRequest, GetRequest, KillRequest, WaitRequest};
-use containerd_client::types::Mount;
-use containerd_client::types::v1::{Process, Status as TaskStatus};
+use containerd_client::services::v1::{DeleteTaskRequest, KillRequest, WaitRequest};
+use containerd_client::types::v1::Status as TaskStatus;
 use swarm_disk::Survives;
 use swarm_executor_base::sys::time;
-use tonic::Code;
 
 use super::record::Record;
 use crate::container_dir::History;
 use crate::containerd::client::unless_missing;
-use crate::containerd::deadline::REPLY_TIMEOUT;
 use crate::containerd::{Engine, cgroup, shims, tolerate};
 use crate::executor::{Event, Exit};
 use crate::signal::SIGKILL;
@@ -33,45 +29,6 @@ pub(super) const CLEANUP_ATTEMPTS: u32 = 500;
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
-    pub(crate) async fn snapshot_mounts(&self, id: &ContainerId) -> Result<Vec<Mount>, Error> {
-        let (snapshotter, key) = (self.stored(id).await?.snapshotter, id.to_string());
-        let request = self.api.request(MountsRequest { snapshotter, key });
-        let response = self.api.snapshots().mounts(request).await;
-        Ok(response
-            .map_err(self.api.failed("snapshot mounts"))?
-            .into_inner()
-            .mounts)
-    }
-
-    /// The status is `Unknown` if the shim has not replied to containerd.
-    pub(crate) async fn task(&self, id: &ContainerId) -> Result<Option<Process>, Error> {
-        let get = GetRequest {
-            container_id: id.to_string(),
-            exec_id: String::new(),
-        };
-        let began = Instant::now();
-        match unless_missing(self.api.tasks().get(self.api.request(get)).await) {
-            Ok(response) => Ok(response.and_then(|response| response.into_inner().process)),
-            // Recent versions pass on their own, shorter deadline for the shim.
-            Err(status)
-                if status.code() == Code::DeadlineExceeded && began.elapsed() < REPLY_TIMEOUT =>
-            {
-                Ok(Some(Process::default()))
-            }
-            Err(status) => Err(self.api.failed("get task")(status)),
-        }
-    }
-
-    /// Like [`Self::task`], but fails if the shim has not replied.
-    pub(super) async fn known_task(&self, id: &ContainerId) -> Result<Option<Process>, Error> {
-        match self.task(id).await? {
-            Some(task) if task.status() == TaskStatus::Unknown => Err(self
-                .api
-                .timed_out("get task", "the container's shim does not reply")),
-            task => Ok(task),
-        }
-    }
-
     pub(crate) async fn wait(&self, id: &ContainerId) -> Result<Exit, Error> {
         loop {
             match self.end(id).await {
@@ -91,7 +48,7 @@ impl Engine {
                 Err(error)
                     if is_dead_shim(&error)
                         && attempts > 0
-                        && !self.directories.directory(id).history().closed =>
+                        && !self.containers.directory(id).history().closed =>
                 {
                     attempts -= 1;
                     tokio::time::sleep(CLEANUP_DELAY).await;
@@ -106,8 +63,8 @@ impl Engine {
     }
 
     async fn wait_for_task(&self, id: &ContainerId) -> Result<Exit, Error> {
-        self.record(id).await?;
-        let directory = self.directories.directory(id);
+        self.containers.record(id).await?;
+        let directory = self.containers.directory(id);
         if let History {
             exit: Some(exit),
             closed: true,
@@ -143,12 +100,12 @@ impl Engine {
         code: u32,
         at: Timestamp,
     ) -> Result<Exit, Error> {
-        let _recording = self.containers.lock(id.as_str()).await;
-        let history = self.directories.directory(id).history();
+        let _recording = self.containers.lock(id).await;
+        let history = self.containers.directory(id).history();
         // The report may be about an earlier run, or the task of a start that failed.
         if (history.earlier_runs > 0 || Some(at) < history.started_at)
             && history.is_running()
-            && let Some(task) = self.task(id).await?
+            && let Some(task) = self.containers.task(id).await?
         {
             if task.status() != TaskStatus::Stopped {
                 return Ok(exit_of(code, at));
@@ -166,7 +123,7 @@ impl Engine {
         code: u32,
         at: Timestamp,
     ) -> Result<Exit, Error> {
-        let directory = self.directories.directory(id);
+        let directory = self.containers.directory(id);
         let mut history = directory.history();
         let exit = if let Some(exit) = history.exit.clone() {
             exit
@@ -174,15 +131,16 @@ impl Engine {
             return Err(Error::NotRunning { id: id.clone() });
         } else {
             // containerd's own report may come after that of the exit.
-            let is_unreported_oom =
-                !history.oom_killed && cgroup::was_oom_killed(&self.record(id).await?.cgroups_path);
+            let is_unreported_oom = !history.oom_killed
+                && cgroup::was_oom_killed(&self.containers.record(id).await?.cgroups_path);
             history.oom_killed |= is_unreported_oom;
             let oom_killed = history.oom_killed && code == 128 + SIGKILL;
             let exit = Exit {
                 oom_killed,
                 oom_of_host: oom_killed
-                    && cgroup::has_hit_memory_limit(&self.record(id).await?.cgroups_path)
-                        == Some(false),
+                    && cgroup::has_hit_memory_limit(
+                        &self.containers.record(id).await?.cgroups_path,
+                    ) == Some(false),
                 ..exit_of(code, at)
             };
             history.exit = Some(exit.clone());
@@ -204,7 +162,7 @@ impl Engine {
             exit
         };
         if !history.closed {
-            let (deleted, record) = tokio::join!(self.delete_task(id), self.record(id));
+            let (deleted, record) = tokio::join!(self.delete_task(id), self.containers.record(id));
             deleted?;
             self.close_run(id, record.ok().as_ref(), history).await?;
         }
@@ -239,7 +197,7 @@ impl Engine {
             self.release_volumes(id, &record.setup.spec).await;
         }
         history.closed = true;
-        self.directories.directory(id).record_history(history);
+        self.containers.directory(id).record_history(history);
         Ok(())
     }
 
@@ -291,13 +249,13 @@ impl Engine {
             });
             return self.resume_for_signal(id, signal).await;
         }
-        Err(self.not_running(id).await)
+        Err(self.containers.not_running(id).await)
     }
 
     /// Signals a container whose shim hangs, as dockerd does. Returns whether that was possible.
     async fn kill_without_shim(&self, id: &ContainerId, signal: u32) -> Result<bool, Error> {
         // This fails if it is containerd that hangs, which could not report the exit.
-        let cgroups_path = self.record(id).await?.cgroups_path;
+        let cgroups_path = self.containers.record(id).await?.cgroups_path;
         let init = shims::init_pid(&self.config.socket, &self.config.namespace, id.as_str());
         let is_sent = init.is_some_and(|init| cgroup::signal(&cgroups_path, init, signal));
         if is_sent {
@@ -310,17 +268,11 @@ impl Engine {
         Ok(is_sent)
     }
 
-    /// The error of a call that has found no task.
-    pub(super) async fn not_running(&self, id: &ContainerId) -> Error {
-        let missing = self.record(id).await.err();
-        missing.unwrap_or_else(|| Error::NotRunning { id: id.clone() })
-    }
-
     /// Ends a task that was made and not started.
     pub(crate) async fn discard_task(&self, id: &ContainerId) -> Result<(), Error> {
         self.kill_if_running(id, SIGKILL).await?;
         self.delete_task(id).await?;
-        let directory = self.directories.directory(id);
+        let directory = self.containers.directory(id);
         let history = directory.history();
         // A closed history is that of the run before.
         if !history.closed {
@@ -348,9 +300,9 @@ impl Engine {
         // A start that is in progress must end first. Otherwise the container would run after it
         // was reported as stopped.
         drop(self.lock_to_end(id).await);
-        let record = self.record(id).await?;
+        let record = self.containers.record(id).await?;
         let grace = grace.unwrap_or_else(|| stop_grace_period(&record.setup.spec));
-        let had_ended = self.directories.directory(id).history().exit.is_some();
+        let had_ended = self.containers.directory(id).history().exit.is_some();
         self.kill_if_running(id, record.stop_signal).await?;
         let exit = match tokio::time::timeout(grace, self.end(id)).await {
             Ok(exit) => exit?,
@@ -367,7 +319,7 @@ impl Engine {
         if let Ok(exit) = tokio::time::timeout(KILL_TIMEOUT, self.end(id)).await {
             return exit;
         }
-        if !cgroup::is_empty(&self.record(id).await?.cgroups_path) {
+        if !cgroup::is_empty(&self.containers.record(id).await?.cgroups_path) {
             return Err(Error::Unkillable { id: id.clone() });
         }
         // The shim hangs. With containerd 1.7 and 2.1 it may after an agent has ended during a
@@ -379,7 +331,7 @@ impl Engine {
 
     pub(crate) async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error> {
         let inspecting = self.lock_to_end(id).await;
-        let (stored, task) = tokio::join!(self.stored(id), self.task(id));
+        let (stored, task) = tokio::join!(self.containers.stored(id), self.containers.task(id));
         if let Err(Error::NoSuchContainer { .. }) = stored {
             // An earlier deletion may have been interrupted after containerd's object was gone.
             self.remove_files(id, &self.config.snapshotter).await?;
@@ -396,7 +348,7 @@ impl Engine {
                 Err(error) => return Err(error),
             }
         }
-        let _deleting = self.containers.lock(id.as_str()).await;
+        let _deleting = self.containers.lock(id).await;
         self.attachments.end(id);
         self.delete_task(id).await?;
         cgroup::kill_processes(id, &record.cgroups_path).await?;
@@ -407,7 +359,7 @@ impl Engine {
             )?;
         }
         self.recover_misplaced_data(id, &record.setup.spec)?;
-        self.directories.directory(id).mark_transient();
+        self.containers.directory(id).mark_transient();
         // After this step containerd can no longer end anything that belongs to the container.
         let removed = self.remove_object_and_files(id, &stored.snapshotter).await;
         if let Err(error) = &removed {

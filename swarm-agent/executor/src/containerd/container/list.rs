@@ -1,24 +1,21 @@
 //! Lists containers with their state, which combines containerd's containers and tasks with the
 //! recorded history.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use containerd_client::services::v1::{
-    Container as Stored, ListContainersRequest, ListTasksRequest,
-};
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 
 use super::lifecycle::timestamp;
 use super::pause::is_paused;
 use super::record::Record;
+use super::store::ContainerStore;
 use crate::Error;
 use crate::container_dir::History;
-use crate::containerd::Engine;
 use crate::executor::{Container, Exit, Status};
-use crate::spec::ContainerId;
+use crate::spec::{ContainerId, uses_volume};
 
-impl Engine {
-    /// All containers, sorted by identifier.
+impl ContainerStore {
+    /// All containers, sorted by identifier. Their health is left for the monitors to add.
     pub(crate) async fn list(&self) -> Result<Vec<Container>, Error> {
         let tasks = self.tasks_by_id().await?;
         let mut containers = Vec::new();
@@ -42,6 +39,7 @@ impl Engine {
         Ok(containers)
     }
 
+    /// One container, also without its health.
     pub(crate) async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
         let (record, task) = tokio::join!(self.record(id), self.task(id));
         Ok(self.container(id, record?, task?.as_ref()))
@@ -53,12 +51,17 @@ impl Engine {
         Ok(containers.map(|container| container.image_id).collect())
     }
 
-    pub(crate) fn is_running_by_history(&self, id: &ContainerId) -> bool {
-        self.directories.directory(id).history().is_running()
+    /// The containers that have a volume, whether they run or not.
+    pub(crate) async fn volume_users(&self, name: &str) -> Result<Vec<String>, Error> {
+        let containers = self.list().await?.into_iter();
+        let users = containers.filter(|container| uses_volume(&container.spec, name));
+        let mut users: BTreeSet<_> = users.map(|container| container.id).collect();
+        users.extend(self.directories().users_of(name)?);
+        Ok(users.iter().map(ToString::to_string).collect())
     }
 
     fn container(&self, id: &ContainerId, record: Record, task: Option<&Process>) -> Container {
-        let directory = self.directories.directory(id);
+        let directory = self.directory(id);
         let history = directory.history();
         let status = status(&record, &history, task);
         let names_of = directory.name_files_owner().unwrap_or_else(|| id.clone());
@@ -80,47 +83,12 @@ impl Engine {
             status,
             // Releases before 0.4.0 have recorded it only with the exit.
             oom_killed: history.oom_killed || history.exit.is_some_and(|exit| exit.oom_killed),
-            health: record
-                .health
-                .as_ref()
-                .and_then(|_| self.monitors.health(id))
-                .map(|health| health.borrow().clone()),
+            health: None,
             health_plan: record.health,
             log_driver: record.setup.log_driver,
             log_path: Some(directory.public_log()),
-            name_files: self.directories.directory(&names_of).name_files(),
+            name_files: self.directory(&names_of).name_files(),
         }
-    }
-
-    /// One message for each container: containerd refuses to send a list longer than 16 MiB, which
-    /// is reached with a thousand containers, or with a few whose images have very long
-    /// environments.
-    pub(crate) async fn stored_containers(&self) -> Result<Vec<Stored>, Error> {
-        let failed = || self.api.failed("list containers");
-        let request = self.api.request(ListContainersRequest::default());
-        let response = self.api.containers().list_stream(request).await;
-        let mut stream = response.map_err(failed())?.into_inner();
-        let mut containers = Vec::new();
-        while let Some(message) = stream.message().await.map_err(failed())? {
-            containers.extend(message.container);
-        }
-        Ok(containers)
-    }
-
-    pub(crate) async fn tasks_by_id(&self) -> Result<BTreeMap<String, Process>, Error> {
-        let request = self.api.request(ListTasksRequest::default());
-        let response = self
-            .api
-            .tasks()
-            .list(request)
-            .await
-            .map_err(self.api.failed("list tasks"))?;
-        // containerd 1.6 leaves container_id empty here: id is the container's.
-        let tasks = response.into_inner().tasks;
-        Ok(tasks
-            .into_iter()
-            .map(|task| (task.id.clone(), task))
-            .collect())
     }
 }
 

@@ -8,7 +8,7 @@
 //! | `unfinished` | operations in which a call has got no reply |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
-//! | `record`, `list` | what is stored about a container, and its state |
+//! | `store`, `record`, `list` | what is stored about a container, its lock, and its state |
 //! | `exec`, `health` | exec processes and health checks |
 //! | `volumes` | volumes during a run, those of plugins, and those that outlive their task |
 //! | `storage`, `files` | disk usage; `docker cp` |
@@ -32,5 +32,6 @@ mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;
 pub(crate) mod storage;
+pub(crate) mod store;
 pub(crate) mod unfinished;
 pub(crate) mod volumes;

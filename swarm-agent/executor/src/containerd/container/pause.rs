@@ -15,7 +15,7 @@ pub(super) fn is_paused(task: &Process) -> bool {
 
 impl Engine {
     pub(crate) async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
-        let _pausing = self.containers.lock(id.as_str()).await;
+        let _pausing = self.containers.lock(id).await;
         if self.is_paused(id).await? {
             return Err(Error::AlreadyPaused { id: id.clone() });
         }
@@ -28,7 +28,7 @@ impl Engine {
     }
 
     pub(crate) async fn resume(&self, id: &ContainerId) -> Result<(), Error> {
-        let _resuming = self.containers.lock(id.as_str()).await;
+        let _resuming = self.containers.lock(id).await;
         if !self.is_paused(id).await? {
             return Err(Error::NotPaused { id: id.clone() });
         }
@@ -43,7 +43,7 @@ impl Engine {
         signal: u32,
     ) -> Result<(), Error> {
         if !matches!(self.is_paused(id).await, Ok(true))
-            || (signal != SIGKILL && signal != self.record(id).await?.stop_signal)
+            || (signal != SIGKILL && signal != self.containers.record(id).await?.stop_signal)
         {
             return Ok(());
         }
@@ -59,10 +59,10 @@ impl Engine {
 
     /// Fails if the container does not run.
     async fn is_paused(&self, id: &ContainerId) -> Result<bool, Error> {
-        match self.known_task(id).await? {
+        match self.containers.known_task(id).await? {
             Some(task) if is_paused(&task) => Ok(true),
             Some(task) if task.status() == TaskStatus::Running => Ok(false),
-            Some(_) | None => Err(self.not_running(id).await),
+            Some(_) | None => Err(self.containers.not_running(id).await),
         }
     }
 

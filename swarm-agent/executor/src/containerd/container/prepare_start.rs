@@ -85,7 +85,7 @@ impl Engine {
         hosts: &str,
         resolv_conf: &str,
     ) -> Result<(), Error> {
-        let _writing = self.containers.lock(id.as_str()).await;
+        let _writing = self.containers.lock(id).await;
         let directory = self.existing_directory(id)?;
         let (hosts_file, resolv_conf_file) = (directory.hosts(), directory.resolv_conf());
         // The history of a run that a reboot has ended has no exit.
@@ -104,13 +104,13 @@ impl Engine {
         id: &ContainerId,
         other: &ContainerId,
     ) -> Result<(), Error> {
-        let _writing = self.containers.lock(id.as_str()).await;
+        let _writing = self.containers.lock(id).await;
         let owner = self.existing_directory(other)?.name_files_owner();
         (self.existing_directory(id)?).set_name_files_owner(owner.as_ref().unwrap_or(other))
     }
 
     fn existing_directory(&self, id: &ContainerId) -> Result<ContainerDir, Error> {
-        let directory = Some(self.directories.directory(id)).filter(ContainerDir::exists);
+        let directory = Some(self.containers.directory(id)).filter(ContainerDir::exists);
         directory.ok_or_else(|| Error::NoSuchContainer { id: id.clone() })
     }
 }

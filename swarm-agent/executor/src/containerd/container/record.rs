@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use containerd_client::services::v1::{Container as Stored, GetContainerRequest};
+use containerd_client::services::v1::Container as Stored;
 use oci_spec::runtime::{Mount as OciMount, Process, Spec};
 use prost_types::Any;
 use serde::{Deserialize, Serialize};
@@ -13,8 +13,6 @@ use swarm_model::health_check::HealthPlan;
 use swarm_model::types::{ContainerSpec, Labels, Mount, MountKind, VolumeMount};
 
 use super::lifecycle::timestamp;
-use crate::containerd::Engine;
-use crate::containerd::client::unless_missing;
 use crate::oci;
 use crate::spec::{ContainerId, ContainerSetup};
 use crate::{EffectiveConfig, Error, Isolation, SIGTERM, Timestamp};
@@ -204,20 +202,6 @@ pub(crate) fn visible_labels(labels: &Labels) -> HashMap<String, String> {
     visible
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect()
-}
-
-impl Engine {
-    pub(crate) async fn stored(&self, id: &ContainerId) -> Result<Stored, Error> {
-        let request = GetContainerRequest { id: id.to_string() };
-        unless_missing(self.api.containers().get(self.api.request(request)).await)
-            .map_err(self.api.failed("get container"))?
-            .and_then(|response| response.into_inner().container)
-            .ok_or_else(|| Error::NoSuchContainer { id: id.clone() })
-    }
-
-    pub(crate) async fn record(&self, id: &ContainerId) -> Result<Record, Error> {
-        Record::of(id, &self.stored(id).await?)
-    }
 }
 
 #[cfg(test)]

@@ -23,13 +23,13 @@ use crate::spec::ContainerId;
 impl Engine {
     /// Returns the process identifier on the host.
     pub(crate) async fn start(&self, id: &ContainerId) -> Result<(u32, Record), Error> {
-        let _starting = self.containers.lock(id.as_str()).await;
-        let record = self.record(id).await?;
+        let _starting = self.containers.lock(id).await;
+        let record = self.containers.record(id).await?;
         if let Some(pid) = self.settle_last_run(id, &record).await? {
             return Ok((pid, record));
         }
         self.monitors.forget(id);
-        let before = self.directories.directory(id).history();
+        let before = self.containers.directory(id).history();
         let claim = self.claims.claim(id, &record.setup.spec);
         let started = self.run_task(id, &record, &before).await;
         drop(claim);
@@ -69,13 +69,18 @@ impl Engine {
         id: &ContainerId,
         record: &Record,
     ) -> Result<Option<u32>, Error> {
-        let history = self.directories.directory(id).history();
+        let history = self.containers.directory(id).history();
         let starts_once = record.setup.standalone.is_none();
         if starts_once && (history.exit.is_some() || history.closed) {
             return Err(Error::Ended { id: id.clone() });
         }
         let is_open = history.started_at.is_some() && !history.closed;
-        match self.known_task(id).await?.map(|task| (task.status(), task)) {
+        match self
+            .containers
+            .known_task(id)
+            .await?
+            .map(|task| (task.status(), task))
+        {
             None if is_open && !starts_once => self.close_without_task(id, record, history).await?,
             None => {}
             Some((TaskStatus::Stopped, _)) if starts_once => {
@@ -98,9 +103,9 @@ impl Engine {
         record: &Record,
         before: &History,
     ) -> Result<u32, Error> {
-        let directory = self.directories.directory(id);
+        let directory = self.containers.directory(id);
         let preparing = self.prepare_start(id, record, &directory);
-        let (rootfs, stdio) = tokio::join!(self.snapshot_mounts(id), preparing);
+        let (rootfs, stdio) = tokio::join!(self.containers.snapshot_mounts(id), preparing);
         let mut stdio = stdio.map_err(|error| start_failure(&error))?;
         let log_plugin = stdio.log_plugin.take();
         let creating = self.create_task(id, record, rootfs?, stdio);
@@ -142,7 +147,9 @@ impl Engine {
         if !secret_env::is_used(&record.setup.spec) {
             return Ok(());
         }
-        let process = runtime_spec(&self.stored(id).await?)?.process_mut().take();
+        let process = runtime_spec(&self.containers.stored(id).await?)?
+            .process_mut()
+            .take();
         let Some(fault) = self.command_fault(id, &process.unwrap_or_default()).await? else {
             return Ok(());
         };
@@ -195,7 +202,7 @@ impl Engine {
                 Ok(_) => return Ok(()),
             }
             tokio::time::sleep(CLEANUP_DELAY).await;
-            let made = self.task(id).await?;
+            let made = self.containers.task(id).await?;
             if made.is_some_and(|task| task.status() == TaskStatus::Created) {
                 self.discard_task(id).await?;
             }

@@ -88,7 +88,7 @@ impl Engine {
             stdio.log_plugin = Some(Outcome::listen(&streams, name)?);
             config.environment = Environment::for_plugin();
         }
-        let mut path = self.directories.directory(id).log_shim_config();
+        let mut path = self.containers.directory(id).log_shim_config();
         // It has tokens and keys, and log shippers read the container's directory. There the file
         // only shows that the container was started.
         if matches!(
@@ -187,7 +187,7 @@ impl Engine {
         let resized = unless_missing(self.api.tasks().resize_pty(request).await);
         match resized.map_err(self.api.failed("resize terminal"))? {
             Some(_) => Ok(()),
-            None => Err(self.not_running(id).await),
+            None => Err(self.containers.not_running(id).await),
         }
     }
 

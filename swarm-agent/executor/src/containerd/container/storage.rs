@@ -1,6 +1,6 @@
 //! What containers and volumes use of the disk, and the removal of volumes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use containerd_client::services::v1::snapshots::UsageRequest;
 
@@ -9,20 +9,11 @@ use crate::Error;
 use crate::containerd::client::unless_missing;
 use crate::containerd::{Engine, joined};
 use crate::executor::DiskUsage;
-use crate::spec::{ContainerId, uses_volume};
+use crate::spec::ContainerId;
 
 impl Engine {
-    /// The containers that have a volume, whether they run or not.
-    pub(super) async fn volume_users(&self, name: &str) -> Result<Vec<String>, Error> {
-        let containers = self.list().await?.into_iter();
-        let users = containers.filter(|container| uses_volume(&container.spec, name));
-        let mut users: BTreeSet<_> = users.map(|container| container.id).collect();
-        users.extend(self.directories.users_of(name)?);
-        Ok(users.iter().map(ToString::to_string).collect())
-    }
-
     pub(crate) async fn remove_volume(&self, name: &str) -> Result<(), Error> {
-        let (users, name) = (self.volume_users(name).await?, name.to_owned());
+        let (users, name) = (self.containers.volume_users(name).await?, name.to_owned());
         // Of two volumes with one name, the local one is listed.
         let is_local = self.volumes.get(&name).is_ok_and(|found| found.is_some());
         let recorded = self.plugin_volumes.recorded(&name).filter(|_| !is_local);
@@ -44,7 +35,7 @@ impl Engine {
 
     pub(crate) async fn disk_usage(&self) -> Result<DiskUsage, Error> {
         let mut containers = BTreeMap::new();
-        for stored in self.stored_containers().await? {
+        for stored in self.containers.stored_containers().await? {
             let Ok(id) = ContainerId::new(stored.id) else {
                 continue;
             };

@@ -53,7 +53,7 @@ impl Engine {
     async fn finish(self: &Arc<Self>, id: ContainerId, what: Unfinished) {
         let finished = match &what {
             Unfinished::Removal { snapshotter } => {
-                let _removing = self.containers.lock(id.as_str()).await;
+                let _removing = self.containers.lock(&id).await;
                 self.finish_removal(&id, snapshotter).await
             }
             Unfinished::Start => self.attempt(&id, what, self.finish_start(&id)).await,
@@ -115,9 +115,9 @@ impl Engine {
     /// Discards a task that was only made, and checks the health of one that runs.
     async fn finish_start(self: &Arc<Self>, id: &ContainerId) -> Result<(), Error> {
         self.undo_start(id).await?;
-        let _alone = self.containers.lock(id.as_str()).await;
-        if self.known_task(id).await?.is_some() {
-            Self::monitor(self, id, self.record(id).await?);
+        let _alone = self.containers.lock(id).await;
+        if self.containers.known_task(id).await?.is_some() {
+            Self::monitor(self, id, self.containers.record(id).await?);
         }
         Ok(())
     }

@@ -32,11 +32,11 @@ impl Engine {
         record: &Record,
         options: &RuntimeOptions,
     ) -> Result<(), Error> {
-        let mut stored = self.stored(id).await?;
+        let mut stored = self.containers.stored(id).await?;
         let mut spec = stored.spec.take().unwrap_or_default();
         let base = stored.extensions.entry(BASE_SPEC.to_owned());
         let mut document = oci::decode(&base.or_insert_with(|| spec.clone()).value)?;
-        let history = self.directories.directory(id).history();
+        let history = self.containers.directory(id).history();
         if history.started_at.is_some()
             && let Some(first) = document.process_mut()
         {
@@ -60,7 +60,7 @@ impl Engine {
     async fn find_user(&self, id: &ContainerId, record: &Record) -> Result<ResolvedUser, Error> {
         let mut spec = record.setup.spec.clone();
         record.effective.apply(&mut spec);
-        let snapshot = self.snapshot_mounts(id).await?;
+        let snapshot = self.containers.snapshot_mounts(id).await?;
         let accounts = blocking(|| {
             self.secrets.ensure(id)?;
             let mounted = Mounted::new(&snapshot, &self.secrets.image_mount(id))?;
@@ -127,13 +127,13 @@ impl Engine {
 
     /// What the owner of a shared network namespace has mounted, which may be a user's file.
     async fn find_name_files(&self, id: &ContainerId) -> Result<Vec<(PathBuf, Mount)>, Error> {
-        let directory = self.directories.directory(id);
+        let directory = self.containers.directory(id);
         let Some(owner) = directory.name_files_owner() else {
             return Ok(Vec::new());
         };
-        let document = runtime_spec(&self.stored(&owner).await?)?;
+        let document = runtime_spec(&self.containers.stored(&owner).await?)?;
         let mounts = document.mounts().as_deref().unwrap_or_default();
-        let of_owner = self.directories.directory(&owner).name_files();
+        let of_owner = self.containers.directory(&owner).name_files();
         let targets = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
         let files = directory.name_files().into_iter().zip(of_owner);
         let shared = files.zip(targets).filter_map(|((own, generated), target)| {
@@ -152,7 +152,7 @@ impl Engine {
 
     /// The first process of a container that runs or is paused.
     pub(crate) async fn live_pid(&self, id: &ContainerId) -> Result<Option<u32>, Error> {
-        let task = self.task(id).await?;
+        let task = self.containers.task(id).await?;
         let task =
             task.filter(|it| matches!(it.status(), TaskStatus::Running | TaskStatus::Paused));
         Ok(task.map(|task| task.pid))
@@ -172,7 +172,13 @@ impl Engine {
     /// Where the `/dev/shm` of a running container is on the host.
     async fn shared_shm(&self, other: &str) -> Result<PathBuf, Error> {
         let id = ContainerId::new(other)?;
-        let options = self.record(&id).await?.setup.standalone.unwrap_or_default();
+        let options = self
+            .containers
+            .record(&id)
+            .await?
+            .setup
+            .standalone
+            .unwrap_or_default();
         match (options.ipc, options.shm) {
             (Namespace::Host, _) => Ok(HOST_SHM.into()),
             (Namespace::Private, Shm::Shareable) => Ok(self.secrets.shm(&id)),

@@ -25,8 +25,8 @@ impl Engine {
         resources: &ResourceRequirements,
         options: &RuntimeOptions,
     ) -> Result<(), Error> {
-        let _updating = self.containers.lock(id.as_str()).await;
-        let old = self.record(id).await?;
+        let _updating = self.containers.lock(id).await;
+        let old = self.containers.record(id).await?;
         let mut record = old.clone();
         let Some(own) = &mut record.setup.standalone else {
             let reason = format!("container {id} belongs to a task: update its service");
@@ -48,7 +48,7 @@ impl Engine {
         if record != old {
             self.store_update(id, &record, &after).await?;
         }
-        let directory = self.directories.directory(id);
+        let directory = self.containers.directory(id);
         write_file(&directory.warnings(), warnings.join("\n").as_bytes())
     }
 
@@ -58,7 +58,7 @@ impl Engine {
         record: &Record,
         limits: &LinuxResources,
     ) -> Result<(), Error> {
-        let mut stored = self.stored(id).await?;
+        let mut stored = self.containers.stored(id).await?;
         let base = stored.extensions.get_mut(BASE_SPEC);
         for spec in stored.spec.iter_mut().chain(base) {
             let mut document = oci::decode(&spec.value)?;
@@ -82,7 +82,7 @@ impl Engine {
         let Err(status) = self.api.tasks().update(request).await else {
             return Ok(());
         };
-        match self.task(id).await? {
+        match self.containers.task(id).await? {
             Some(task) if task.status() != TaskStatus::Stopped => {
                 Err(self.api.failed("update task")(status))
             }

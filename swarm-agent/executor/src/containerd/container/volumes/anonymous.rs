@@ -20,11 +20,11 @@ use crate::spec::ContainerId;
 
 impl Engine {
     pub(crate) async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
-        let _keeping = self.containers.lock(id.as_str()).await;
-        self.recover_misplaced_data(id, &self.record(id).await?.setup.spec)?;
+        let _keeping = self.containers.lock(id).await;
+        self.recover_misplaced_data(id, &self.containers.record(id).await?.setup.spec)?;
         self.plugin_volumes.keep(id)?;
         let labels = [(ANONYMOUS_VOLUME_LABEL.to_owned(), String::new())].into();
-        let all = fs::read_dir(self.directories.directory(id).anonymous_volumes());
+        let all = fs::read_dir(self.containers.directory(id).anonymous_volumes());
         for entry in all.into_iter().flatten().flatten() {
             let name = [random_hex()?, random_hex()?].concat();
             self.keep_directory(id, &entry.path(), &name, &labels)?;
@@ -43,7 +43,7 @@ impl Engine {
             if let MountKind::Volume(wanted) = &mount.kind
                 && (wanted.options.get("type")).is_some_and(|kind| kind != "tmpfs")
             {
-                let data = self.directories.directory(id).anonymous_volume(number);
+                let data = self.containers.directory(id).anonymous_volume(number);
                 let name = format!("recovered-{}-{number}", id.short());
                 self.keep_directory(id, &data, &name, &Labels::new())?;
             }

@@ -115,7 +115,7 @@ impl Engine {
         spec: &ContainerSpec,
         sources: Sources,
     ) -> Result<(), Error> {
-        let unfilled = self.directories.directory(id).unfilled();
+        let unfilled = self.containers.directory(id).unfilled();
         let image = self.image_to_fill_from(id).await?;
         self.unmount_own_volumes(id).await?;
         for (number, mount) in spec.mounts.iter().enumerate() {
@@ -132,10 +132,10 @@ impl Engine {
         &self,
         id: &ContainerId,
     ) -> Result<Option<Mounted>, Error> {
-        if !self.directories.directory(id).unfilled().exists() {
+        if !self.containers.directory(id).unfilled().exists() {
             return Ok(None);
         }
-        let snapshot = self.snapshot_mounts(id).await?;
+        let snapshot = self.containers.snapshot_mounts(id).await?;
         blocking(|| {
             self.secrets.ensure(id)?;
             Mounted::new(&snapshot, &self.secrets.image_mount(id)).map(Some)
@@ -188,7 +188,7 @@ impl Engine {
         if !name.is_empty() {
             return (self.volumes).ensure(name, labels, options, time::now(), |_| Ok(()));
         }
-        let local = self.directories.directory(id).anonymous_volume(number);
+        let local = self.containers.directory(id).anonymous_volume(number);
         // Containers of releases before 0.4.0 have this directory despite their options.
         if options.is_empty() || local.exists() {
             return Ok(Volume::unnamed(local, &BTreeMap::new()));
@@ -249,7 +249,7 @@ impl Engine {
             is_running && user.id != *id && uses_volume(&user.spec, name)
         };
         // In this order, because a claim ends when its container runs.
-        Ok(self.claims.has_other(name, id) || self.list().await?.iter().any(runs))
+        Ok(self.claims.has_other(name, id) || self.containers.list().await?.iter().any(runs))
     }
 
     /// Unmounts the volumes of a container that does not run, unless another one needs them.

@@ -169,7 +169,7 @@ impl Engine {
         id: &ContainerId,
     ) -> OwnedMutexGuard<()> {
         tokio::select! {
-            lock = self.containers.lock(id.as_str()) => lock,
+            lock = self.containers.lock(id) => lock,
             never = self.interrupt(id) => match never {},
         }
     }
@@ -179,7 +179,12 @@ impl Engine {
     pub(in crate::containerd::container) async fn remove_task_volumes(&self, id: &ContainerId) {
         let mut unused = Vec::new();
         for name in self.plugin_volumes.of_task(id) {
-            if self.volume_users(&name).await.is_ok_and(|it| it.is_empty()) {
+            if self
+                .containers
+                .volume_users(&name)
+                .await
+                .is_ok_and(|it| it.is_empty())
+            {
                 unused.push(name);
             }
         }
@@ -192,10 +197,11 @@ impl Engine {
         if containers.is_empty() {
             return Ok(());
         }
-        let tasks = self.tasks_by_id().await?;
+        let tasks = self.containers.tasks_by_id().await?;
         let runs = |holder: &str| {
             tasks.contains_key(holder)
-                || ContainerId::new(holder).is_ok_and(|id| self.is_running_by_history(&id))
+                || ContainerId::new(holder)
+                    .is_ok_and(|id| self.containers.is_running_by_history(&id))
         };
         for id in containers.iter().filter(|id| !runs(id.as_str())) {
             tolerate("unmount a volume", self.unmount_own_volumes(id).await)?;
