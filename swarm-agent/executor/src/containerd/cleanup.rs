@@ -53,7 +53,7 @@ impl Engine {
         self.clean_up_directories(&known)?;
         for id in self.secrets.ids()? {
             if !known.contains(id.as_str()) {
-                tolerate("remove secrets", self.remove_tmpfs(&id).await)?;
+                tolerate("remove secrets", self.mounts.remove_tmpfs(&id).await)?;
             }
         }
         tolerate("remove streams", self.clean_up_streams(&known))?;

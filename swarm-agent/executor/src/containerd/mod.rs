@@ -21,7 +21,7 @@
 //! |---|---|---|
 //! | `Engine::commits` | a container's ID | one |
 //! | [`ContainerStore::lock`] | a container's ID | one |
-//! | `Engine::mounting` | a volume's name | several, in the order of their names |
+//! | [`VolumeMounts::lock_volumes`] | a volume's name | several, in the order of their names |
 //!
 //! A lock of [`ImageStore`] (an image name, a digest or a chain ID) is held alone.
 
@@ -61,16 +61,17 @@ use swarm_executor_base::sys::time;
 use swarm_model::health_check::Health;
 use swarm_model::standalone::runtime::RuntimeOptions;
 use swarm_model::types::{LogDriver, ResourceRequirements, Ulimit};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use self::client::Api;
 use self::container::attach::Attachments;
 use self::container::health::{Monitors, ProbeCounters};
+use self::container::interrupts::Interrupts;
 use self::container::oom_scores::OomScores;
 use self::container::store::ContainerStore;
 use self::container::unfinished::UnfinishedSet;
-use self::container::volumes::mounts::Claims;
+use self::container::volumes::VolumeMounts;
 use self::image::ImageStore;
 use self::publisher::Publisher;
 use crate::container_dir::ContainerDirs;
@@ -190,8 +191,7 @@ struct Engine {
     containers: Arc<ContainerStore>,
     volumes: VolumeStore,
     plugin_volumes: PluginVolumes,
-    /// The containers that are to stop waiting for a plugin.
-    interrupts: broadcast::Sender<ContainerId>,
+    interrupts: Interrupts,
     /// Secrets and configs.
     secrets: SecretsTmpfs,
     /// Path on the host.
@@ -199,9 +199,7 @@ struct Engine {
     images: Arc<ImageStore>,
     /// Locks by container: one commit at a time may pause it.
     commits: KeyedLock,
-    /// Locks by volume: of those that are other file systems.
-    mounting: KeyedLock,
-    claims: Claims,
+    mounts: VolumeMounts,
     unfinished: UnfinishedSet,
     oom_scores: OomScores,
     monitors: Monitors,
@@ -228,7 +226,7 @@ impl ContainerdExecutor {
         engine.images.mark_earlier_pulls().await?;
         engine.clean_up_commits().await;
         engine.resync().await?;
-        engine.release_leftover_volumes().await?;
+        engine.mounts.release_leftover_volumes().await?;
         Engine::monitor_running(&engine).await?;
         let watchers = [
             swarm_loops::spawn("containerd-events", Arc::clone(&engine).watch_events()),
@@ -373,7 +371,7 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn interrupt_start(&self, id: &ContainerId) -> Infallible {
-        self.engine.interrupt(id).await
+        self.engine.interrupts.interrupt(id).await
     }
 
     async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error> {
@@ -381,7 +379,7 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
-        self.engine.keep_anonymous_volumes(id).await
+        self.engine.mounts.keep_anonymous_volumes(id).await
     }
 
     fn has_directory(&self, id: &ContainerId) -> bool {
@@ -480,10 +478,19 @@ impl Engine {
         let own_init = || init::path(&config.state_dir);
         let init_binary = config.init_binary.clone().unwrap_or_else(own_init);
         let secrets = SecretsTmpfs::new(&config.run_dir);
+        let interrupts = Interrupts::new();
         let events = Publisher::new();
 
         let containers = Arc::new(ContainerStore::new(api.clone(), directories));
         let images = ImageStore::new(api.clone(), Arc::clone(&config), events.clone());
+        let mounts = VolumeMounts::new(
+            Arc::clone(&containers),
+            volumes.clone(),
+            plugin_volumes.clone(),
+            secrets.clone(),
+            interrupts.clone(),
+            events.clone(),
+        );
 
         Ok(Self {
             api,
@@ -494,13 +501,12 @@ impl Engine {
             containers,
             volumes,
             plugin_volumes,
-            interrupts: broadcast::Sender::new(EVENT_BACKLOG),
+            interrupts,
             secrets,
             init_binary,
             images: Arc::new(images),
             commits: KeyedLock::default(),
-            mounting: KeyedLock::default(),
-            claims: Claims::default(),
+            mounts,
             unfinished: UnfinishedSet::default(),
             oom_scores: OomScores::default(),
             monitors: Monitors::default(),

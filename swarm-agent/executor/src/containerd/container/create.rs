@@ -61,13 +61,15 @@ impl Engine {
         let removing = self.containers.lock(id).await;
         self.finish_removal(id, snapshotter).await?;
         drop(removing);
-        let of_plugins = self.create_plugin_volumes(id, &mut setup.spec, &completed);
+        let of_plugins = self
+            .mounts
+            .create_plugin_volumes(id, &mut setup.spec, &completed);
         let of_plugins = of_plugins.await?;
         let _creating = self.containers.lock(id).await;
-        let mounted = self.mounted_volumes(&setup.spec)?;
-        let _mounting = self.lock_volumes(&mounted).await;
+        let mounted = self.mounts.mounted_volumes(&setup.spec)?;
+        let _mounting = self.mounts.lock_volumes(&mounted).await;
         // What cannot be changed now is tried again, and reported, at the start.
-        self.update_volumes(id, &setup.spec).await?;
+        self.mounts.update_volumes(id, &setup.spec).await?;
         let directory = self.new_directory(id).await?;
         let rootfs = match self.prepare_snapshot(id, &image).await {
             Ok(rootfs) => rootfs,
@@ -183,7 +185,7 @@ impl Engine {
         removed.inspect_err(|error| {
             self.remove_later(id, snapshotter, error);
         })?;
-        self.remove_tmpfs(id).await?;
+        self.mounts.remove_tmpfs(id).await?;
         self.remove_streams(id)?;
         // The container decided how much there is to remove.
         joined(tokio::task::spawn_blocking(move || directory.remove())).await

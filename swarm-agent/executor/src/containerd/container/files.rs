@@ -56,19 +56,24 @@ impl Engine {
         }
         let snapshot = self.containers.snapshot_mounts(id).await?;
         let holder = self.plugin_volumes.holder(id)?;
-        let sources = self.mount_plugin_volumes(id, holder.name(), &container.spec);
+        let sources = self
+            .mounts
+            .mount_plugin_volumes(id, holder.name(), &container.spec);
         let sources = sources.await?;
-        let volumes = self.mounted_volumes(&container.spec)?;
-        let _mounting = self.lock_volumes(&volumes).await;
+        let volumes = self.mounts.mounted_volumes(&container.spec)?;
+        let _mounting = self.mounts.lock_volumes(&volumes).await;
         let place = self.containers.directory(id).scratch();
-        let made = self.make_mount_sources(id, &container.spec, sources).await;
+        let made = self
+            .mounts
+            .make_mount_sources(id, &container.spec, sources)
+            .await;
         let assembled = made.and_then(|()| {
             let mounted = blocking(|| in_own_thread(|| assemble(&snapshot, &oci, &place)));
             mounted.map_err(Error::file("mount the container's files on", &place))
         });
         // The new namespace has mounts of its own.
-        self.unmount_own_volumes(id).await?;
-        self.unmount_unused(&volumes, id).await;
+        self.mounts.unmount_own_volumes(id).await?;
+        self.mounts.unmount_unused(&volumes, id).await;
         let (root, namespace) = assembled?;
         Ok(ContainerFiles {
             root,

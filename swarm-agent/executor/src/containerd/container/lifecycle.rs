@@ -8,6 +8,7 @@ use containerd_client::services::v1::{DeleteTaskRequest, KillRequest, WaitReques
 use containerd_client::types::v1::Status as TaskStatus;
 use swarm_disk::Survives;
 use swarm_executor_base::sys::time;
+use tokio::sync::OwnedMutexGuard;
 
 use super::record::Record;
 use crate::container_dir::History;
@@ -192,9 +193,9 @@ impl Engine {
         self.remove_oom_score(id);
         self.wait_for_log_shim(id).await;
         self.remove_streams(id)?;
-        self.remove_tmpfs(id).await?;
+        self.mounts.remove_tmpfs(id).await?;
         if let Some(record) = record {
-            self.release_volumes(id, &record.setup.spec).await;
+            self.mounts.release_volumes(id, &record.setup.spec).await;
         }
         history.closed = true;
         self.containers.directory(id).record_history(history);
@@ -292,6 +293,14 @@ impl Engine {
         }
     }
 
+    /// The lock of a container that is to be stopped or removed.
+    async fn lock_to_end(&self, id: &ContainerId) -> OwnedMutexGuard<()> {
+        tokio::select! {
+            lock = self.containers.lock(id) => lock,
+            never = self.interrupts.interrupt(id) => match never {},
+        }
+    }
+
     pub(crate) async fn stop(
         &self,
         id: &ContainerId,
@@ -358,16 +367,16 @@ impl Engine {
                 self.images.touch_image(&reference).await,
             )?;
         }
-        self.recover_misplaced_data(id, &record.setup.spec)?;
+        self.mounts.recover_misplaced_data(id, &record.setup.spec)?;
         self.containers.directory(id).mark_transient();
         // After this step containerd can no longer end anything that belongs to the container.
         let removed = self.remove_object_and_files(id, &stored.snapshotter).await;
         if let Err(error) = &removed {
             self.remove_later(id, &stored.snapshotter, error);
         }
-        self.release_volumes(id, &record.setup.spec).await;
+        self.mounts.release_volumes(id, &record.setup.spec).await;
         removed?;
-        self.remove_task_volumes(id).await;
+        self.mounts.remove_task_volumes(id).await;
         self.monitors.forget(id);
         self.events.publish(Event::Deleted { id: id.clone() });
         Ok(())

@@ -5,6 +5,7 @@
 //! | `create`, `rootfs` | from a spec to a container |
 //! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
 //! | `oom_scores` | memory reservations on hosts without negative OOM scores |
+//! | `interrupts` | how a stop ends a start that waits for a plugin |
 //! | `unfinished` | operations in which a call has got no reply |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
@@ -21,6 +22,7 @@ pub(crate) mod diff;
 pub(crate) mod exec;
 pub(crate) mod files;
 pub(crate) mod health;
+pub(crate) mod interrupts;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
 pub(crate) mod oom_scores;

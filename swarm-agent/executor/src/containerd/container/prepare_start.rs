@@ -47,7 +47,7 @@ impl Engine {
             blocking(|| self.install_init())?;
         }
         let config = self.logger(id, record, directory).await?;
-        let mut warnings = self.mount_volumes(id, &setup.spec).await?;
+        let mut warnings = self.mounts.mount_volumes(id, &setup.spec).await?;
         if config.no_files && config.plugin.as_ref().is_some_and(|it| it.can_read_logs) {
             warnings.push(NO_LOGS.to_owned());
         }

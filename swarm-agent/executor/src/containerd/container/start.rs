@@ -1,12 +1,16 @@
 //! Starts a container: a task's once, a standalone one again after each exit. Every run is a new
 //! task of containerd on the same snapshot.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use containerd_client::services::v1::{CreateTaskRequest, StartRequest};
 use containerd_client::types::Mount;
 use containerd_client::types::v1::Status as TaskStatus;
 use swarm_disk::Survives;
 use swarm_executor_base::sys::time;
 use swarm_model::spec_templates::secret_env;
+use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use super::lifecycle::{CLEANUP_ATTEMPTS, CLEANUP_DELAY, timestamp};
@@ -16,9 +20,13 @@ use super::unfinished::Unfinished;
 use crate::Error;
 use crate::container_dir::History;
 use crate::containerd::client::is_unanswered;
-use crate::containerd::{Engine, joined, tolerate};
+use crate::containerd::{Engine, cgroup, joined, tolerate};
 use crate::executor::{Event, Exit};
 use crate::spec::ContainerId;
+
+/// How long containerd has to notice that the runtime was killed.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+const KILL_PERIOD: Duration = Duration::from_millis(200);
 
 impl Engine {
     /// Returns the process identifier on the host.
@@ -30,7 +38,7 @@ impl Engine {
         }
         self.monitors.forget(id);
         let before = self.containers.directory(id).history();
-        let claim = self.claims.claim(id, &record.setup.spec);
+        let claim = self.mounts.claim(id, &record.setup.spec);
         let started = self.run_task(id, &record, &before).await;
         drop(claim);
         match &started {
@@ -141,6 +149,39 @@ impl Engine {
         pid
     }
 
+    /// Waits for the runtime, which is `creating` the container's task. Kills it if a file system
+    /// freezes or the container is to end.
+    async fn watch_runtime(
+        &self,
+        id: &ContainerId,
+        record: &Record,
+        creating: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let mut creating = pin!(creating);
+        let spec = &record.setup.spec;
+        let error = match self.mounts.watch(id, spec, &mut creating).await {
+            Ok(created) => return created,
+            Err(error) => error,
+        };
+        tracing::warn!(container = %id, %error, "ending the start of a container");
+
+        // If the call were cancelled instead, the runtime would go on without containerd.
+        let killing = async {
+            while (cgroup::kill_processes(id, &record.cgroups_path).await).is_ok() {
+                sleep(KILL_PERIOD).await;
+            }
+        };
+        let is_created = tokio::select! {
+            created = creating => created.is_ok(),
+            _ = timeout(KILL_TIMEOUT, killing) => false,
+        };
+
+        if is_created {
+            self.discard_task(id).await?;
+        }
+        Err(start_failure(&error))
+    }
+
     /// Fails as the runtime would for a command that is missing behind the launcher of variables with
     /// secrets. The task has been created, so all mounts are there.
     async fn check_launched_command(&self, id: &ContainerId, record: &Record) -> Result<(), Error> {
@@ -201,7 +242,7 @@ impl Engine {
                 Err(status) => return Err(self.start_error(status)),
                 Ok(_) => return Ok(()),
             }
-            tokio::time::sleep(CLEANUP_DELAY).await;
+            sleep(CLEANUP_DELAY).await;
             let made = self.containers.task(id).await?;
             if made.is_some_and(|task| task.status() == TaskStatus::Created) {
                 self.discard_task(id).await?;
@@ -224,7 +265,7 @@ impl Engine {
 }
 
 /// A start that fails on the host ends the container, so that its task can run on another node.
-pub(super) fn start_failure(error: &Error) -> Error {
+fn start_failure(error: &Error) -> Error {
     Error::Start {
         exit_code: 128,
         message: error.to_string(),

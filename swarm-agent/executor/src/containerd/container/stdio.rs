@@ -137,7 +137,7 @@ impl Engine {
     ) -> Result<T, Error> {
         tokio::select! {
             result = reply => result,
-            () = self.interrupted(id) => Err(Error::Logger {
+            () = self.interrupts.interrupted(id) => Err(Error::Logger {
                 reason: "the container was stopped before its log plugin replied".to_owned(),
             }),
         }

@@ -94,7 +94,7 @@ impl Engine {
         };
         let removal = async {
             self.remove_object_and_files(id, snapshotter).await?;
-            self.remove_task_volumes(id).await;
+            self.mounts.remove_task_volumes(id).await;
             self.monitors.forget(id);
             Ok(())
         };

@@ -13,12 +13,12 @@ use swarm_executor_base::sys::time;
 use swarm_model::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_model::types::{ContainerSpec, Labels, MountKind, VolumeDriver};
 
+use super::VolumeMounts;
 use crate::Error;
-use crate::containerd::Engine;
 use crate::executor::Event;
 use crate::spec::ContainerId;
 
-impl Engine {
+impl VolumeMounts {
     pub(crate) async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
         let _keeping = self.containers.lock(id).await;
         self.recover_misplaced_data(id, &self.containers.record(id).await?.setup.spec)?;

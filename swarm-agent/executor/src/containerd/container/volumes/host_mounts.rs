@@ -11,8 +11,8 @@ use swarm_executor_base::sys::file_system::{
 use swarm_executor_base::sys::mount_table::{self, is_mount_point};
 use swarm_model::types::{BindMount, ContainerSpec, Mount, MountKind, VolumeMount};
 
+use super::VolumeMounts;
 use super::fill::fill;
-use crate::containerd::Engine;
 use crate::containerd::container::rootfs::Root;
 use crate::oci::mounts::validate;
 use crate::spec::ContainerId;
@@ -149,7 +149,7 @@ pub(in crate::containerd::container) async fn unmount_device(volume: Volume) -> 
     unmounted.map_err(Error::file("unmount volume", point))?
 }
 
-impl Engine {
+impl VolumeMounts {
     /// Unmounts the subpaths and devices in a container's tmpfs.
     pub(in crate::containerd::container) async fn unmount_own_volumes(
         &self,

@@ -13,9 +13,9 @@ use swarm_executor_base::sys::time;
 use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::sync::OwnedMutexGuard;
 
+use super::VolumeMounts;
 use super::host_mounts::{find_subpath, mount_device, prepare_bind, unmount_device};
 use super::plugin::Sources;
-use crate::containerd::Engine;
 use crate::containerd::container::rootfs::Mounted;
 use crate::executor::{Container, Status};
 use crate::spec::{ContainerId, uses_volume};
@@ -24,22 +24,12 @@ use crate::{Error, Volume};
 /// The containers that are being started. They do not run yet, but the runtime would bind an empty
 /// mount point if their volumes were unmounted.
 #[derive(Debug, Default)]
-pub(crate) struct Claims(Mutex<BTreeMap<ContainerId, ContainerSpec>>);
+pub(super) struct Claims(Mutex<BTreeMap<ContainerId, ContainerSpec>>);
 
 /// Ends when it is dropped.
 pub(in crate::containerd::container) struct Claim<'a>(&'a Claims, &'a ContainerId);
 
 impl Claims {
-    /// The caller holds the container's lock.
-    pub(in crate::containerd::container) fn claim<'a>(
-        &'a self,
-        id: &'a ContainerId,
-        spec: &ContainerSpec,
-    ) -> Claim<'a> {
-        self.all().insert(id.clone(), spec.clone());
-        Claim(self, id)
-    }
-
     fn has_other(&self, volume: &str, id: &ContainerId) -> bool {
         let claims = |(other, spec)| other != id && uses_volume(spec, volume);
         self.all().iter().any(claims)
@@ -56,7 +46,18 @@ impl Drop for Claim<'_> {
     }
 }
 
-impl Engine {
+impl VolumeMounts {
+    /// Keeps the volumes of a container that is being started from being unmounted. The caller
+    /// holds the container's lock.
+    pub(in crate::containerd::container) fn claim<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        spec: &ContainerSpec,
+    ) -> Claim<'a> {
+        self.claims.all().insert(id.clone(), spec.clone());
+        Claim(&self.claims, id)
+    }
+
     /// The named local volumes of a container that are other file systems, or will be once they are made.
     pub(crate) fn mounted_volumes(&self, spec: &ContainerSpec) -> Result<BTreeSet<String>, Error> {
         let mut mounted = BTreeSet::new();
@@ -84,7 +85,7 @@ impl Engine {
     pub(crate) async fn lock_volumes(&self, names: &BTreeSet<String>) -> Vec<OwnedMutexGuard<()>> {
         let mut guards = Vec::new();
         for name in names {
-            guards.push(self.mounting.lock(name).await);
+            guards.push(self.locks.lock(name).await);
         }
         guards
     }
@@ -128,7 +129,7 @@ impl Engine {
     }
 
     /// The container's root file system, if its volumes have not been filled yet.
-    pub(in crate::containerd::container) async fn image_to_fill_from(
+    pub(super) async fn image_to_fill_from(
         &self,
         id: &ContainerId,
     ) -> Result<Option<Mounted>, Error> {

@@ -4,27 +4,18 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
-use std::pin::pin;
-use std::time::Duration;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use swarm_agent_volumes::plugin::Source;
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::file_system::FileSystem;
 use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
-use tokio::time::{sleep, timeout};
 
-use crate::containerd::container::record::Record;
 use crate::containerd::container::rootfs::Mounted;
-use crate::containerd::container::start::start_failure;
+use crate::containerd::container::volumes::VolumeMounts;
 use crate::containerd::container::volumes::{fill::fill, host_mounts::find_subpath};
-use crate::containerd::{Engine, cgroup};
 use crate::spec::ContainerId;
 use crate::{Error, Volume};
-
-/// How long containerd has to notice that the runtime was killed.
-const KILL_TIMEOUT: Duration = Duration::from_secs(5);
-const KILL_PERIOD: Duration = Duration::from_millis(200);
 
 /// What plugins have mounted for a container, and the subpath in it, by the number of the mount.
 pub(crate) type Sources = BTreeMap<usize, (Source, Option<File>)>;
@@ -63,7 +54,7 @@ fn volumes(spec: &ContainerSpec) -> Vec<(usize, &Mount, &VolumeMount)> {
     volumes.collect()
 }
 
-impl Engine {
+impl VolumeMounts {
     /// Fills the volumes, which are `mounted` by name, and finds their subpaths.
     pub(super) async fn prepare_sources(
         &self,
@@ -92,42 +83,27 @@ impl Engine {
         Ok(sources)
     }
 
-    /// Waits for the runtime, which is `creating` the container's task.
-    pub(crate) async fn watch_runtime(
+    /// Waits for a step of the runtime that uses a container's volumes and bind sources. Fails, and
+    /// drops the step, if one of them freezes or the container is to end.
+    pub(crate) async fn watch<T>(
         &self,
         id: &ContainerId,
-        record: &Record,
-        creating: impl Future<Output = Result<(), Error>>,
-    ) -> Result<(), Error> {
-        let all = volumes(&record.setup.spec).into_iter();
-        let watched: Vec<_> = all
-            .filter_map(|(number, _, it)| Watched::of(it, self.secrets.device_mount(id, number)))
+        spec: &ContainerSpec,
+        step: impl Future<Output = T>,
+    ) -> Result<T, Error> {
+        let watched: Vec<_> = volumes(spec)
+            .into_iter()
+            .filter_map(|(number, _, wanted)| {
+                Watched::of(wanted, self.secrets.device_mount(id, number))
+            })
             .collect();
-        let mut creating = pin!(creating);
-        let error = tokio::select! {
+
+        tokio::select! {
             biased;
-            ended = self.unless_interrupted(id, &watched, &mut creating) => match ended {
-                Ok(created) => return created,
-                Err(error) => error,
-            },
-            Some(error) = until_frozen(&watched) => error,
-            Some(error) = self.until_source_frozen(id, &record.setup.spec) => error,
-        };
-        tracing::warn!(container = %id, %error, "ending the start of a container");
-        // If the call were cancelled instead, the runtime would go on without containerd.
-        let killing = async {
-            while (cgroup::kill_processes(id, &record.cgroups_path).await).is_ok() {
-                sleep(KILL_PERIOD).await;
-            }
-        };
-        let is_created = tokio::select! {
-            created = creating => created.is_ok(),
-            _ = timeout(KILL_TIMEOUT, killing) => false,
-        };
-        if is_created {
-            self.discard_task(id).await?;
+            ended = self.unless_interrupted(id, &watched, step) => ended,
+            Some(error) = until_frozen(&watched) => Err(error),
+            Some(error) = self.until_source_frozen(id, spec) => Err(error),
         }
-        Err(start_failure(&error))
     }
 
     async fn unless_interrupted<T>(
@@ -141,7 +117,7 @@ impl Engine {
         };
         tokio::select! {
             done = step => Ok(done),
-            () = self.interrupted(id) => {
+            () = self.interrupts.interrupted(id) => {
                 Err(first.error("the container was stopped before its file system responded"))
             }
         }

@@ -5,8 +5,6 @@
 mod file_systems;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::time::Duration;
 
 use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
 use swarm_executor_base::sys::random::random_hex;
@@ -14,19 +12,11 @@ use swarm_model::{
     standalone::ANONYMOUS_VOLUME_LABEL,
     types::{ContainerSpec, MountKind, VolumeDriver, VolumeMount},
 };
-use tokio::sync::OwnedMutexGuard;
 
 pub(in crate::containerd::container) use self::file_systems::Sources;
 use crate::containerd::container::standalone::Completed;
-use crate::{
-    Error,
-    containerd::{Engine, tolerate},
-    executor::Event,
-    spec::ContainerId,
-};
-
-/// How long a stop lets a start wait for a plugin.
-const INTERRUPT_DELAY: Duration = Duration::from_secs(2);
+use crate::containerd::container::volumes::VolumeMounts;
+use crate::{Error, containerd::tolerate, executor::Event, spec::ContainerId};
 
 /// The anonymous volumes of a new container. They are removed unless it comes about.
 pub(in crate::containerd::container) struct NewVolumes(PluginVolumes, Vec<String>);
@@ -43,7 +33,7 @@ impl Drop for NewVolumes {
     }
 }
 
-impl Engine {
+impl VolumeMounts {
     /// Makes the volumes of a new container that are plugins'.
     pub(in crate::containerd::container) async fn create_plugin_volumes(
         &self,
@@ -121,7 +111,7 @@ impl Engine {
         for (plugin, name) in wanted {
             let source = tokio::select! {
                 source = self.plugin_volumes.mount(holder, plugin, name) => source?,
-                () = self.interrupted(id) => return Err(Error::VolumePlugin {
+                () = self.interrupts.interrupted(id) => return Err(Error::VolumePlugin {
                     action: "mount",
                     name: name.clone(),
                     reason: format!("the container was stopped before the plugin {plugin} replied"),
@@ -134,10 +124,7 @@ impl Engine {
     }
 
     /// A warning for each volume that was made with other options than the container names.
-    pub(in crate::containerd::container) fn ignored_plugin_options(
-        &self,
-        spec: &ContainerSpec,
-    ) -> Vec<String> {
+    pub(super) fn ignored_plugin_options(&self, spec: &ContainerSpec) -> Vec<String> {
         let differs = |wanted: &VolumeMount| {
             let made = self.plugin_volumes.recorded(&wanted.source);
             !wanted.options.is_empty() && made.is_some_and(|it| it.options != wanted.options)
@@ -148,30 +135,6 @@ impl Engine {
             format!("volume {name} keeps its old options: the plugin {plugin} has it already; use another name")
         });
         warnings.collect()
-    }
-
-    /// Keeps the container from waiting for a plugin, for as long as it is polled.
-    pub(crate) async fn interrupt(&self, id: &ContainerId) -> Infallible {
-        loop {
-            tokio::time::sleep(INTERRUPT_DELAY).await;
-            drop(self.interrupts.send(id.clone()));
-        }
-    }
-
-    pub(in crate::containerd::container) async fn interrupted(&self, id: &ContainerId) {
-        let mut interrupts = self.interrupts.subscribe();
-        while !interrupts.recv().await.is_ok_and(|it| it == *id) {}
-    }
-
-    /// The lock of a container that is to be stopped or removed.
-    pub(in crate::containerd::container) async fn lock_to_end(
-        &self,
-        id: &ContainerId,
-    ) -> OwnedMutexGuard<()> {
-        tokio::select! {
-            lock = self.containers.lock(id) => lock,
-            never = self.interrupt(id) => match never {},
-        }
     }
 
     /// Removes the anonymous volumes of a deleted task, as Docker does, unless another container
