@@ -131,13 +131,13 @@ impl Engine {
     }
 
     fn clean_up_pipes(&self) -> Result<(), Error> {
-        let path = self.pipes_dir();
-        match std::fs::remove_dir_all(&path) {
+        let path = self.execs.pipes_dir();
+        match std::fs::remove_dir_all(path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(Error::file("remove", path)(error));
             }
             Ok(()) | Err(_) => {}
         }
-        std::fs::create_dir_all(&path).map_err(Error::file("create", path))
+        std::fs::create_dir_all(path).map_err(Error::file("create", path))
     }
 }

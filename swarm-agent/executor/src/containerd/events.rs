@@ -15,6 +15,7 @@ use swarm_executor_base::sys::time;
 use tokio::sync::Notify;
 
 use super::container::lifecycle::timestamp;
+use super::container::pause::is_paused;
 use super::container::record::Record;
 use super::{Engine, cgroup, tolerate};
 use crate::executor::Event;
@@ -88,7 +89,7 @@ impl Engine {
                     live.notify_one();
                     *delay = FIRST_DELAY;
                     engine.resync().await?;
-                    Self::monitor_running(engine).await?;
+                    engine.monitor_running().await?;
                     engine.events.publish(Event::Resynced);
                 }
             } else if envelope.topic == OOM_TOPIC {
@@ -198,6 +199,25 @@ impl Engine {
             tolerate(&format!("update the state of container {id}"), resynced)?;
             if let Some(record) = Record::from_stored(&stored) {
                 self.resync_oom(&id, &record).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts to check every container that runs. Those that are checked already are left alone.
+    pub(crate) async fn monitor_running(&self) -> Result<(), Error> {
+        let tasks = self.containers.tasks_by_id().await?;
+        for stored in self.containers.stored_containers().await? {
+            let task = tasks.get(&stored.id);
+            let runs =
+                task.is_some_and(|task| task.status() == TaskStatus::Running || is_paused(task));
+            if let Some(record) = Record::from_stored(&stored)
+                && let Ok(id) = ContainerId::new(stored.id)
+                // containerd knows no status if the shim hangs.
+                && (runs || self.containers.is_running_by_history(&id))
+            {
+                self.add_oom_score(&id, &record);
+                self.health.monitor(&id, record);
             }
         }
         Ok(())

@@ -66,7 +66,8 @@ use tokio::task::JoinHandle;
 
 use self::client::Api;
 use self::container::attach::Attachments;
-use self::container::health::{Monitors, ProbeCounters};
+use self::container::exec::ExecRunner;
+use self::container::health::HealthMonitors;
 use self::container::interrupts::Interrupts;
 use self::container::oom_scores::OomScores;
 use self::container::store::ContainerStore;
@@ -185,7 +186,7 @@ struct Engine {
     api: Api,
     config: Arc<ContainerdConfig>,
     host: HostFeatures,
-    apparmor: AppArmor,
+    apparmor: Arc<AppArmor>,
     /// Those of the configuration, after the built-in ones.
     default_ulimits: Vec<Ulimit>,
     containers: Arc<ContainerStore>,
@@ -202,9 +203,8 @@ struct Engine {
     mounts: VolumeMounts,
     unfinished: UnfinishedSet,
     oom_scores: OomScores,
-    monitors: Monitors,
-    probes: ProbeCounters,
-    freezes: crate::Freezes,
+    health: Arc<HealthMonitors>,
+    execs: Arc<ExecRunner>,
     attachments: Attachments,
     events: Publisher,
 }
@@ -227,7 +227,7 @@ impl ContainerdExecutor {
         engine.clean_up_commits().await;
         engine.resync().await?;
         engine.mounts.release_leftover_volumes().await?;
-        Engine::monitor_running(&engine).await?;
+        engine.monitor_running().await?;
         let watchers = [
             swarm_loops::spawn("containerd-events", Arc::clone(&engine).watch_events()),
             swarm_loops::spawn("image-gc", Arc::clone(&engine).run_image_gc()),
@@ -258,7 +258,7 @@ impl Drop for ContainerdExecutor {
         for watcher in &self.watchers {
             watcher.abort();
         }
-        self.engine.monitors.end();
+        self.engine.health.end_all();
         self.engine.attachments.end_all();
     }
 }
@@ -290,7 +290,7 @@ impl Executor for ContainerdExecutor {
         let (engine, id) = (Arc::clone(&self.engine), id.clone());
         let starting = async move {
             let (pid, record) = engine.start(&id).await?;
-            Engine::monitor(&engine, &id, record);
+            engine.health.monitor(&id, record);
             Ok(pid)
         };
         joined(tokio::spawn(starting)).await
@@ -322,7 +322,7 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn resize(&self, id: &ContainerId, size: [u16; 2]) -> Result<(), Error> {
-        self.engine.resize_terminal(id, "", size).await
+        self.engine.resize(id, size).await
     }
 
     async fn update(
@@ -347,15 +347,15 @@ impl Executor for ContainerdExecutor {
     }
 
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
-        self.engine.monitors.health(id)
+        self.engine.health.subscribe(id)
     }
 
     fn freezes(&self) -> crate::Freezes {
-        self.engine.freezes.clone()
+        self.engine.execs.freezes().clone()
     }
 
     fn probe_counts(&self) -> ProbeCounts {
-        self.engine.probes.counts()
+        self.engine.health.probe_counts()
     }
 
     async fn wait(&self, id: &ContainerId) -> Result<Exit, Error> {
@@ -388,21 +388,21 @@ impl Executor for ContainerdExecutor {
 
     async fn list(&self) -> Result<Vec<Container>, Error> {
         let containers = self.engine.containers.list().await?;
-        let with_health = |container| self.engine.monitors.with_health(container);
+        let with_health = |container| self.engine.health.add_to(container);
         Ok(containers.into_iter().map(with_health).collect())
     }
 
     async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
         let container = self.engine.containers.inspect(id).await?;
-        Ok(self.engine.monitors.with_health(container))
+        Ok(self.engine.health.add_to(container))
     }
 
     async fn exec(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecOutput, Error> {
-        container::exec::collect(Engine::exec_stream(&self.engine, id, spec).await?, id).await
+        container::exec::collect(self.engine.execs.exec_stream(id, spec).await?, id).await
     }
 
     async fn exec_stream(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecStream, Error> {
-        let mut stream = Engine::exec_stream(&self.engine, id, spec).await?;
+        let mut stream = self.engine.execs.exec_stream(id, spec).await?;
         let (token, mut sessions) = (Arc::new(()), lock(&self.exec_sessions));
         sessions.retain(|(_, token)| token.strong_count() > 0);
         sessions.push((id.clone(), Arc::downgrade(&token)));
@@ -470,7 +470,7 @@ impl Engine {
         let config = Arc::new(config);
         let volumes = VolumeStore::open(&config.state_dir)?;
         let host = runtime::host_features(&config).await;
-        let apparmor = AppArmor::new(Path::new("/"), config.apparmor);
+        let apparmor = Arc::new(AppArmor::new(Path::new("/"), config.apparmor));
         let default_ulimits = runtime::default_ulimits(&config).await;
         let directories = ContainerDirs::open(&config.state_dir)?;
         let plugin_volumes =
@@ -491,6 +491,19 @@ impl Engine {
             interrupts.clone(),
             events.clone(),
         );
+        let execs = Arc::new(ExecRunner::new(
+            api.clone(),
+            Arc::clone(&containers),
+            host.clone(),
+            Arc::clone(&apparmor),
+            &config.run_dir,
+        ));
+        let health = HealthMonitors::new(
+            api.clone(),
+            Arc::clone(&containers),
+            Arc::clone(&execs),
+            events.clone(),
+        );
 
         Ok(Self {
             api,
@@ -509,9 +522,8 @@ impl Engine {
             mounts,
             unfinished: UnfinishedSet::default(),
             oom_scores: OomScores::default(),
-            monitors: Monitors::default(),
-            probes: ProbeCounters::default(),
-            freezes: crate::Freezes::default(),
+            health: Arc::new(health),
+            execs,
             attachments: Attachments::default(),
             events,
         })

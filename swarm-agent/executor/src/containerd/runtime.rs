@@ -15,6 +15,7 @@ use super::client::Api;
 use super::deadline::process_file;
 use super::{ContainerdConfig, Engine, cgroup};
 use crate::executor::Runtime;
+use crate::host::apparmor::AppArmor;
 use crate::host::{HostFeatures, cgroup_tree};
 use crate::{Error, host};
 
@@ -150,20 +151,20 @@ impl Engine {
         Ok(roots.map(PathBuf::from).collect())
     }
 
-    /// Makes sure that a process can be started with the AppArmor profile of its container.
-    pub(super) fn ensure_profile(&self, profile: &str) -> Result<(), Error> {
-        if profile.is_empty() {
-            return Ok(());
-        }
-        blocking(|| self.apparmor.ensure(profile))
-    }
-
     /// What containers lack on this host.
     pub(super) fn warnings(&self) -> Vec<String> {
         let limits = self.host.missing_limits.iter().map(|limit| limit.warning());
         let all = limits.chain(self.apparmor.warning());
         all.map(str::to_owned).collect()
     }
+}
+
+/// Makes sure that a process can be started with the AppArmor profile of its container.
+pub(super) fn ensure_profile(apparmor: &AppArmor, profile: &str) -> Result<(), Error> {
+    if profile.is_empty() {
+        return Ok(());
+    }
+    blocking(|| apparmor.ensure(profile))
 }
 
 #[cfg(test)]

@@ -213,7 +213,7 @@ impl Engine {
                 }
             }
             if closes_stdin {
-                engine.close_stdin(&id, "").await;
+                engine.api.close_stdin(&id, "").await;
             }
         };
         tokio::spawn(async move {

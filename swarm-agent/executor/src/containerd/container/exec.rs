@@ -26,15 +26,19 @@ use super::record::runtime_spec;
 use super::rootfs::{Root, command};
 use super::start::start_exit_code;
 use super::stdio::make_fifo;
-use crate::containerd::client::unless_missing;
-use crate::containerd::{Engine, joined};
+use super::store::ContainerStore;
+use crate::containerd::client::{Api, unless_missing};
+use crate::containerd::joined;
+use crate::containerd::runtime::ensure_profile;
 use crate::executor::{ExecOutput, ExecStream};
+use crate::host::HostFeatures;
+use crate::host::apparmor::AppArmor;
 use crate::oci::process::{
     self, all_capabilities, capability_sets, console_size, merge_environment,
 };
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{
-    Error,
+    Error, Freezes,
     oci::{self, secret_env, user},
 };
 
@@ -47,56 +51,94 @@ const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 type Chunk = (LogSource, Bytes);
 
-impl Engine {
-    pub(crate) fn pipes_dir(&self) -> PathBuf {
-        self.config.run_dir.join("exec")
+/// Runs the commands of users and of health checks in running containers.
+#[derive(Debug)]
+pub(crate) struct ExecRunner {
+    api: Api,
+    containers: Arc<ContainerStore>,
+    host: HostFeatures,
+    apparmor: Arc<AppArmor>,
+    freezes: Freezes,
+    /// Holds a directory of named pipes for each command.
+    pipes_dir: PathBuf,
+}
+
+impl ExecRunner {
+    pub(crate) fn new(
+        api: Api,
+        containers: Arc<ContainerStore>,
+        host: HostFeatures,
+        apparmor: Arc<AppArmor>,
+        run_dir: &Path,
+    ) -> Self {
+        Self {
+            api,
+            containers,
+            host,
+            apparmor,
+            freezes: Freezes::default(),
+            pipes_dir: run_dir.join("exec"),
+        }
+    }
+
+    /// The frozen containers, whose commands wait for the thaw.
+    pub(crate) fn freezes(&self) -> &Freezes {
+        &self.freezes
+    }
+
+    pub(crate) fn pipes_dir(&self) -> &Path {
+        &self.pipes_dir
     }
 
     /// The start is not cancelled at its deadline, because that can leave the shim stuck. A command
     /// that starts too late is killed.
     pub(crate) async fn exec_stream(
-        engine: &Arc<Self>,
+        self: &Arc<Self>,
         id: &ContainerId,
         spec: &ExecSpec,
     ) -> Result<ExecStream, Error> {
-        engine.freezes.thawed(id).await;
-        let (own, id, spec) = (Arc::clone(engine), id.clone(), spec.clone());
+        self.freezes.thawed(id).await;
+
+        let runner = Arc::clone(self);
+        let id = id.clone();
+        let spec = spec.clone();
         let is_late = CancellationToken::new();
         let abandoned = is_late.clone();
         let starting =
-            tokio::spawn(async move { Self::exec_unless(&own, &id, &spec, &abandoned).await });
+            tokio::spawn(async move { runner.exec_unless(&id, &spec, &abandoned).await });
         if let Ok(started) = tokio::time::timeout(START_TIMEOUT, joined(starting)).await {
             return started;
         }
+
         is_late.cancel();
-        Err(engine
+        Err(self
             .api
             .timed_out("exec", format!("no reply within {START_TIMEOUT:?}")))
     }
 
     /// Waits for as long as the shim takes. The command does not run once it is `abandoned`.
     pub(super) async fn exec_unless(
-        engine: &Arc<Self>,
+        self: &Arc<Self>,
         id: &ContainerId,
         spec: &ExecSpec,
         abandoned: &CancellationToken,
     ) -> Result<ExecStream, Error> {
         loop {
-            engine.freezes.thawed(id).await;
+            self.freezes.thawed(id).await;
             let began = std::time::Instant::now();
-            let started = Self::try_exec(engine, id, spec, abandoned).await;
+            let started = self.try_exec(id, spec, abandoned).await;
             // The runtime refuses a container whose freeze has begun meanwhile.
             let is_refused = started
                 .as_ref()
-                .is_err_and(|it| it.to_string().contains("paused"));
-            if !is_refused || !engine.freezes.was_frozen_since(id, began) {
+                .is_err_and(|error| error.to_string().contains("paused"));
+            if !is_refused || !self.freezes.was_frozen_since(id, began) {
                 return started;
             }
         }
     }
 
     async fn try_exec(
-        engine: &Arc<Self>,
+        self: &Arc<Self>,
         id: &ContainerId,
         spec: &ExecSpec,
         abandoned: &CancellationToken,
@@ -104,16 +146,18 @@ impl Engine {
         if spec.command.is_empty() {
             return Err(Error::NoCommand);
         }
-        let process = engine.exec_process(id, spec).await?;
-        if let Some(fault) = engine.command_fault(id, &process).await? {
+        let process = self.exec_process(id, spec).await?;
+        if let Some(fault) = self.command_fault(id, &process).await? {
             return Err(Error::Exec {
                 exit_code: start_exit_code(&fault),
                 message: format!("OCI runtime exec failed: exec failed: {fault}"),
             });
         }
-        engine.ensure_profile(process.apparmor_profile().as_deref().unwrap_or_default())?;
+        let profile = process.apparmor_profile().as_deref().unwrap_or_default();
+        ensure_profile(&self.apparmor, profile)?;
+
         let exec_id = format!("exec-{}", swarm_executor_base::sys::random::random_hex()?);
-        let pipes = Pipes::create(&engine.pipes_dir().join(&exec_id), spec)?;
+        let pipes = Pipes::create(&self.pipes_dir.join(&exec_id), spec)?;
         let request = ExecProcessRequest {
             container_id: id.to_string(),
             stdin: pipes.uri(pipes.stdin.is_some(), "stdin"),
@@ -127,44 +171,41 @@ impl Engine {
             }),
             exec_id: exec_id.clone(),
         };
-        let added = unless_missing(engine.api.tasks().exec(engine.api.unlimited(request)).await);
+
+        let added = unless_missing(self.api.tasks().exec(self.api.unlimited(request)).await);
         let started = match added {
             Ok(Some(_)) if abandoned.is_cancelled() => {
-                let deleted = engine.delete_exec(id, &exec_id).await;
-                deleted.and_then(|()| Err(engine.api.timed_out("exec", "the reply came too late")))
+                let deleted = self.delete_exec(id, &exec_id).await;
+                deleted.and_then(|()| Err(self.api.timed_out("exec", "the reply came too late")))
             }
-            Ok(Some(_)) => engine.start_exec(id, &exec_id).await,
-            Ok(None) => Err(engine.containers.not_running(id).await),
+            Ok(Some(_)) => self.start_exec(id, &exec_id).await,
+            Ok(None) => Err(self.containers.not_running(id).await),
             Err(status) if status.message().contains("paused state") => {
                 Err(Error::Paused { id: id.clone() })
             }
-            Err(status) => Err(engine.api.failed("exec")(status)),
+            Err(status) => Err(self.api.failed("exec")(status)),
         };
         let pid = started.inspect_err(|_| remove_pipes(&pipes.path))?;
         if abandoned.is_cancelled() {
             kill_session(id, pid);
         }
-        let resize = spec
-            .tty
-            .then(|| Self::follow_size(engine, id, exec_id.clone()));
+
+        let resize = spec.tty.then(|| self.follow_size(id, exec_id.clone()));
         Ok(ExecStream {
             pid,
             resize,
-            ..Self::follow_exec(engine, id, exec_id, pipes)
+            ..self.follow_exec(id, exec_id, pipes)
         })
     }
 
     /// Passes the size of the caller's terminal on to the command's.
-    fn follow_size(
-        engine: &Arc<Self>,
-        id: &ContainerId,
-        exec_id: String,
-    ) -> mpsc::Sender<[u16; 2]> {
+    fn follow_size(&self, id: &ContainerId, exec_id: String) -> mpsc::Sender<[u16; 2]> {
         let (sender, mut receiver) = mpsc::channel::<[u16; 2]>(1);
-        let (engine, id) = (Arc::clone(engine), id.clone());
+        let api = self.api.clone();
+        let id = id.clone();
         tokio::spawn(async move {
             while let Some(size) = receiver.recv().await {
-                if let Err(error) = engine.resize_terminal(&id, &exec_id, size).await {
+                if let Err(error) = api.resize_terminal(&id, &exec_id, size).await {
                     tracing::debug!(%error, "cannot resize the terminal of a command");
                 }
             }
@@ -210,7 +251,7 @@ impl Engine {
 
     /// Starts the tasks that read the output and the one that waits for the end.
     fn follow_exec(
-        engine: &Arc<Self>,
+        self: &Arc<Self>,
         id: &ContainerId,
         exec_id: String,
         pipes: Pipes,
@@ -231,10 +272,12 @@ impl Engine {
             end.clone(),
         ))];
         readers.extend(stderr.map(|pipe| tokio::spawn(copy(pipe, LogSource::Stderr, chunks, end))));
-        let stdin = stdin.map(|pipe| Self::feed(engine, id, &exec_id, pipe));
-        let (engine, id) = (Arc::clone(engine), id.clone());
+        let stdin = stdin.map(|pipe| self.feed(id, &exec_id, pipe));
+
+        let runner = Arc::clone(self);
+        let id = id.clone();
         tokio::spawn(async move {
-            let exit = engine.wait_exec(&id, &exec_id).await;
+            let exit = runner.wait_exec(&id, &exec_id).await;
             // What the shim had to copy is in the pipes now.
             ended.send_replace(true);
             for reader in readers {
@@ -257,15 +300,11 @@ impl Engine {
 
     /// Writes the input into the pipe, then closes both ends. The shim keeps its end open until it
     /// is told to close it.
-    fn feed(
-        engine: &Arc<Self>,
-        id: &ContainerId,
-        exec_id: &str,
-        mut pipe: pipe::Sender,
-    ) -> mpsc::Sender<Bytes> {
+    fn feed(&self, id: &ContainerId, exec_id: &str, mut pipe: pipe::Sender) -> mpsc::Sender<Bytes> {
         let (sender, mut receiver) = mpsc::channel::<Bytes>(CHANNEL_CHUNKS);
-        let engine = Arc::clone(engine);
-        let (id, exec_id) = (id.clone(), exec_id.to_owned());
+        let api = self.api.clone();
+        let id = id.clone();
+        let exec_id = exec_id.to_owned();
         tokio::spawn(async move {
             while let Some(bytes) = receiver.recv().await {
                 if let Err(error) = pipe.write_all(&bytes).await {
@@ -274,7 +313,7 @@ impl Engine {
                 }
             }
             drop(pipe);
-            engine.close_stdin(&id, &exec_id).await;
+            api.close_stdin(&id, &exec_id).await;
         });
         sender
     }

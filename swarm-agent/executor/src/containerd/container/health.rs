@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use containerd_client::types::v1::Status as TaskStatus;
 use futures::StreamExt;
+use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
 use swarm_model::health_check::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
@@ -21,10 +21,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::exec::kill_session;
-use super::pause::is_paused;
+use super::exec::{ExecRunner, kill_session};
 use super::record::Record;
-use crate::containerd::Engine;
+use super::store::ContainerStore;
+use crate::containerd::client::Api;
+use crate::containerd::publisher::Publisher;
 use crate::executor::{Container, Event, ExecStream, ProbeCounts};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, SIGKILL, Timestamp};
@@ -37,8 +38,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The monitors of all containers that have been started by this agent or were running when it
 /// started.
-#[derive(Debug, Default)]
-pub(crate) struct Monitors(Mutex<BTreeMap<ContainerId, Monitor>>);
+#[derive(Debug)]
+pub(crate) struct HealthMonitors {
+    api: Api,
+    containers: Arc<ContainerStore>,
+    execs: Arc<ExecRunner>,
+    events: Publisher,
+    monitors: Mutex<BTreeMap<ContainerId, Monitor>>,
+    probes: ProbeCounters,
+}
 
 #[derive(Debug)]
 struct Monitor {
@@ -52,88 +60,43 @@ impl Drop for Monitor {
     }
 }
 
-impl Monitors {
-    /// The health of a container and every change of it. `None` if it is not checked.
-    pub(crate) fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
-        let monitors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        monitors.get(id).map(|monitor| monitor.health.clone())
-    }
-
-    /// Adds a container's current health to it, if that is checked.
-    pub(crate) fn with_health(&self, mut container: Container) -> Container {
-        if container.health_plan.is_some() {
-            let health = self.health(&container.id);
-            container.health = health.map(|health| health.borrow().clone());
-        }
-        container
-    }
-
-    /// Adds a monitor unless the container has one.
-    fn ensure(&self, id: &ContainerId, start: impl FnOnce() -> Monitor) {
-        let mut monitors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        monitors.entry(id.clone()).or_insert_with(start);
-    }
-
-    /// Ends the monitor of a container that is being removed or started again.
-    pub(crate) fn forget(&self, id: &ContainerId) {
-        let mut monitors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        monitors.remove(id);
-    }
-
-    /// Ends all monitors. They hold the engine, so it would not end without this.
-    pub(crate) fn end(&self) {
-        let mut monitors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        monitors.clear();
-    }
-}
-
 /// See [`ProbeCounts`].
 #[derive(Debug, Default)]
-pub(crate) struct ProbeCounters {
+struct ProbeCounters {
     all: AtomicU64,
     errors: AtomicU64,
 }
 
-impl ProbeCounters {
-    pub(crate) fn counts(&self) -> ProbeCounts {
-        ProbeCounts {
-            all: self.all.load(Ordering::Relaxed),
-            errors: self.errors.load(Ordering::Relaxed),
+impl HealthMonitors {
+    pub(crate) fn new(
+        api: Api,
+        containers: Arc<ContainerStore>,
+        execs: Arc<ExecRunner>,
+        events: Publisher,
+    ) -> Self {
+        Self {
+            api,
+            containers,
+            execs,
+            events,
+            monitors: Mutex::default(),
+            probes: ProbeCounters::default(),
         }
     }
-}
 
-impl Engine {
-    /// Starts to check every container that runs. Those that are checked already are left alone.
-    pub(crate) async fn monitor_running(engine: &Arc<Self>) -> Result<(), Error> {
-        let tasks = engine.containers.tasks_by_id().await?;
-        for stored in engine.containers.stored_containers().await? {
-            let task = tasks.get(&stored.id);
-            let runs =
-                task.is_some_and(|task| task.status() == TaskStatus::Running || is_paused(task));
-            if let Some(record) = Record::from_stored(&stored)
-                && let Ok(id) = ContainerId::new(stored.id)
-                // containerd knows no status if the shim hangs.
-                && (runs || engine.containers.is_running_by_history(&id))
-            {
-                engine.add_oom_score(&id, &record);
-                Self::monitor(engine, &id, record);
-            }
-        }
-        Ok(())
-    }
-
-    /// Starts to check a container that has been started, if its health is to be checked.
-    pub(crate) fn monitor(engine: &Arc<Self>, id: &ContainerId, record: Record) {
+    /// Starts to check a container that has been started, if its health is to be checked and it has
+    /// no monitor yet.
+    pub(crate) fn monitor(self: &Arc<Self>, id: &ContainerId, record: Record) {
         let Some(plan) = record.health else {
             return;
         };
-        let history = engine.containers.directory(id).history();
+        let history = self.containers.directory(id).history();
         let started_at = history.started_at.unwrap_or(record.created_at);
-        engine.monitors.ensure(id, || {
+
+        lock(&self.monitors).entry(id.clone()).or_insert_with(|| {
             let (sender, health) = watch::channel(Health::resumed(history.was_healthy));
             let check = Check {
-                engine: Arc::clone(engine),
+                monitors: Arc::clone(self),
                 id: id.clone(),
                 plan,
                 started_at,
@@ -142,6 +105,38 @@ impl Engine {
             let task = swarm_loops::spawn("health-check", check.run());
             Monitor { health, task }
         });
+    }
+
+    /// The health of a container and every change of it. `None` if it is not checked.
+    pub(crate) fn subscribe(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
+        let monitors = lock(&self.monitors);
+        monitors.get(id).map(|monitor| monitor.health.clone())
+    }
+
+    /// Adds a container's current health to it, if that is checked.
+    pub(crate) fn add_to(&self, mut container: Container) -> Container {
+        if container.health_plan.is_some() {
+            let health = self.subscribe(&container.id);
+            container.health = health.map(|health| health.borrow().clone());
+        }
+        container
+    }
+
+    pub(crate) fn probe_counts(&self) -> ProbeCounts {
+        ProbeCounts {
+            all: self.probes.all.load(Ordering::Relaxed),
+            errors: self.probes.errors.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Ends the monitor of a container that is being removed or started again.
+    pub(crate) fn forget(&self, id: &ContainerId) {
+        lock(&self.monitors).remove(id);
+    }
+
+    /// Ends all monitors. Their tasks hold this value, so dropping it would not end them.
+    pub(crate) fn end_all(&self) {
+        lock(&self.monitors).clear();
     }
 
     /// Remembers that a probe has succeeded, for the agent that comes after this one.
@@ -156,7 +151,7 @@ impl Engine {
 
 /// What a monitor has to know.
 struct Check {
-    engine: Arc<Engine>,
+    monitors: Arc<HealthMonitors>,
     id: ContainerId,
     plan: HealthPlan,
     started_at: Timestamp,
@@ -167,6 +162,7 @@ impl Check {
     /// Runs probes until the container has ended.
     async fn run(self) {
         let health = &self.health;
+        let freezes = self.monitors.execs.freezes();
         // The start of the first of the latest probes that could not be run.
         let mut blocked_since = None;
         loop {
@@ -174,22 +170,20 @@ impl Check {
                 .borrow()
                 .pause(&self.plan, self.started_at, time::now());
             tokio::time::sleep(blocked_since.map_or(pause, |_| pause.min(RETRY_DELAY))).await;
-            self.engine.freezes.thawed(&self.id).await;
-            let (start, began) = (time::now(), Instant::now());
+            freezes.thawed(&self.id).await;
+
+            let start = time::now();
+            let began = Instant::now();
             let since = blocked_since.take().unwrap_or(began);
             let (exit_code, output) = match self.probe(since).await {
-                _ if self
-                    .engine
-                    .freezes
-                    .was_frozen_since(&self.id, began.into_std()) =>
-                {
+                _ if freezes.was_frozen_since(&self.id, began.into_std()) => {
                     continue;
                 }
                 Ok(found) => found,
                 Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => return,
                 Err(Error::Paused { .. }) => continue,
                 Err(error) if is_failed_probe(&error, health.borrow().status) => {
-                    self.engine.probes.errors.fetch_add(1, Ordering::Relaxed);
+                    self.monitors.probes.errors.fetch_add(1, Ordering::Relaxed);
                     (-1, error.to_string())
                 }
                 Err(error) => {
@@ -200,7 +194,8 @@ impl Check {
                     continue;
                 }
             };
-            self.engine.probes.all.fetch_add(1, Ordering::Relaxed);
+
+            self.monitors.probes.all.fetch_add(1, Ordering::Relaxed);
             let probe = Probe {
                 start,
                 end: time::now(),
@@ -219,11 +214,11 @@ impl Check {
     async fn publish(&self, status: HealthStatus) {
         tracing::info!(container = %self.id, ?status, "the health of a container has changed");
         let id = self.id.clone();
-        self.engine
+        self.monitors
             .events
             .publish(Event::HealthChanged { id, status });
         if status == HealthStatus::Healthy {
-            self.engine.record_healthy(&self.id).await;
+            self.monitors.record_healthy(&self.id).await;
         }
     }
 
@@ -254,7 +249,9 @@ impl Check {
     }
 
     async fn silent_part(&self) -> &'static str {
-        match tokio::time::timeout(RETRY_DELAY, self.engine.runtime()).await {
+        let api = &self.monitors.api;
+        let mut client = api.version();
+        match tokio::time::timeout(RETRY_DELAY, client.version(api.request(()))).await {
             Ok(Ok(_)) => "the container's shim",
             Ok(Err(_)) | Err(_) => "containerd",
         }
@@ -267,7 +264,7 @@ impl Check {
             ..ExecSpec::default()
         };
         let never = CancellationToken::new();
-        let starting = Box::pin(Engine::exec_unless(&self.engine, &self.id, &spec, &never));
+        let starting = Box::pin(self.monitors.execs.exec_unless(&self.id, &spec, &never));
         let mut stream = self.watched(blocked_since, starting).await?;
         let mut printed = Vec::new();
         // containerd's own time to start the command does not count.

@@ -377,7 +377,7 @@ impl Engine {
         self.mounts.release_volumes(id, &record.setup.spec).await;
         removed?;
         self.mounts.remove_task_volumes(id).await;
-        self.monitors.forget(id);
+        self.health.forget(id);
         self.events.publish(Event::Deleted { id: id.clone() });
         Ok(())
     }

@@ -26,7 +26,7 @@ pub(crate) struct Scored {
 
 impl Engine {
     /// Adds a container whose first process exists.
-    pub(super) fn add_oom_score(&self, id: &ContainerId, record: &Record) {
+    pub(crate) fn add_oom_score(&self, id: &ContainerId, record: &Record) {
         let protection = oom_score::protection(&record.setup, &self.host);
         if let Some(protection) = protection.filter(|_| self.host.refuses_negative_oom_scores) {
             let scored = Scored {

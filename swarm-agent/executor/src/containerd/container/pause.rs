@@ -9,7 +9,7 @@ use crate::executor::Event;
 use crate::signal::SIGKILL;
 use crate::spec::ContainerId;
 
-pub(super) fn is_paused(task: &Process) -> bool {
+pub(crate) fn is_paused(task: &Process) -> bool {
     matches!(task.status(), TaskStatus::Paused | TaskStatus::Pausing)
 }
 

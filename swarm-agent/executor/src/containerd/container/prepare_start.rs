@@ -12,7 +12,7 @@ use super::stdio::Stdio;
 use crate::{
     Error,
     container_dir::{ContainerDir, History, write_file},
-    containerd::Engine,
+    containerd::{Engine, runtime::ensure_profile},
     name_files, oci,
     spec::{ContainerId, LogRotation},
 };
@@ -59,7 +59,7 @@ impl Engine {
         if let Some(options) = setup.runtime_options().map(Box::new) {
             self.apply_host_edits(id, record, &options).await?;
         }
-        self.ensure_profile(&record.isolation.apparmor_profile)?;
+        ensure_profile(&self.apparmor, &record.isolation.apparmor_profile)?;
         directory.link_log();
         self.open_stdio(id, &setup.spec, config).await
     }

@@ -36,7 +36,7 @@ impl Engine {
         if let Some(pid) = self.settle_last_run(id, &record).await? {
             return Ok((pid, record));
         }
-        self.monitors.forget(id);
+        self.health.forget(id);
         let before = self.containers.directory(id).history();
         let claim = self.mounts.claim(id, &record.setup.spec);
         let started = self.run_task(id, &record, &before).await;
@@ -191,7 +191,11 @@ impl Engine {
         let process = runtime_spec(&self.containers.stored(id).await?)?
             .process_mut()
             .take();
-        let Some(fault) = self.command_fault(id, &process.unwrap_or_default()).await? else {
+        let Some(fault) = self
+            .execs
+            .command_fault(id, &process.unwrap_or_default())
+            .await?
+        else {
             return Ok(());
         };
         self.discard_task(id).await?;

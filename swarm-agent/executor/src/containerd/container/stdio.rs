@@ -31,7 +31,11 @@ use tokio::process::Command;
 use crate::{
     Error,
     container_dir::write_file,
-    containerd::{Engine, client::unless_missing, joined},
+    containerd::{
+        Engine,
+        client::{Api, unless_missing},
+        joined,
+    },
     spec::ContainerId,
 };
 
@@ -171,34 +175,42 @@ impl Engine {
             .try_for_each(|id| self.remove_streams(&id))
     }
 
-    /// Sets height and width. An empty `exec_id` stands for the container's own process.
-    pub(crate) async fn resize_terminal(
+    /// Sets the height and width of the terminal of a container's own process.
+    pub(crate) async fn resize(&self, id: &ContainerId, size: [u16; 2]) -> Result<(), Error> {
+        if self.api.resize_terminal(id, "", size).await? {
+            return Ok(());
+        }
+        Err(self.containers.not_running(id).await)
+    }
+}
+
+impl Api {
+    /// Sets height and width. An empty `exec_id` stands for the container's own process. Returns
+    /// whether the process exists.
+    pub(super) async fn resize_terminal(
         &self,
         id: &ContainerId,
         exec_id: &str,
         [height, width]: [u16; 2],
-    ) -> Result<(), Error> {
-        let request = self.api.request(ResizePtyRequest {
+    ) -> Result<bool, Error> {
+        let request = self.request(ResizePtyRequest {
             container_id: id.to_string(),
             exec_id: exec_id.to_owned(),
             width: width.into(),
             height: height.into(),
         });
-        let resized = unless_missing(self.api.tasks().resize_pty(request).await);
-        match resized.map_err(self.api.failed("resize terminal"))? {
-            Some(_) => Ok(()),
-            None => Err(self.containers.not_running(id).await),
-        }
+        let resized = unless_missing(self.tasks().resize_pty(request).await);
+        Ok(resized.map_err(self.failed("resize terminal"))?.is_some())
     }
 
     /// Makes containerd's shim close its write end of stdin. `exec_id` is as above.
     pub(super) async fn close_stdin(&self, id: &ContainerId, exec_id: &str) {
-        let request = self.api.request(CloseIoRequest {
+        let request = self.request(CloseIoRequest {
             container_id: id.to_string(),
             exec_id: exec_id.to_owned(),
             stdin: true,
         });
-        if let Err(status) = unless_missing(self.api.tasks().close_io(request).await) {
+        if let Err(status) = unless_missing(self.tasks().close_io(request).await) {
             tracing::debug!(container = %id, %status, "cannot close stdin");
         }
     }

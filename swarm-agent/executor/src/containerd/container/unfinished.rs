@@ -50,7 +50,7 @@ impl Engine {
         }
     }
 
-    async fn finish(self: &Arc<Self>, id: ContainerId, what: Unfinished) {
+    async fn finish(&self, id: ContainerId, what: Unfinished) {
         let finished = match &what {
             Unfinished::Removal { snapshotter } => {
                 let _removing = self.containers.lock(&id).await;
@@ -95,7 +95,7 @@ impl Engine {
         let removal = async {
             self.remove_object_and_files(id, snapshotter).await?;
             self.mounts.remove_task_volumes(id).await;
-            self.monitors.forget(id);
+            self.health.forget(id);
             Ok(())
         };
         self.attempt(id, what, Box::pin(removal)).await
@@ -113,11 +113,11 @@ impl Engine {
     }
 
     /// Discards a task that was only made, and checks the health of one that runs.
-    async fn finish_start(self: &Arc<Self>, id: &ContainerId) -> Result<(), Error> {
+    async fn finish_start(&self, id: &ContainerId) -> Result<(), Error> {
         self.undo_start(id).await?;
         let _alone = self.containers.lock(id).await;
         if self.containers.known_task(id).await?.is_some() {
-            Self::monitor(self, id, self.containers.record(id).await?);
+            self.health.monitor(id, self.containers.record(id).await?);
         }
         Ok(())
     }
