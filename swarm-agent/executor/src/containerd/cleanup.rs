@@ -56,7 +56,7 @@ impl Engine {
                 tolerate("remove secrets", self.mounts.remove_tmpfs(&id).await)?;
             }
         }
-        tolerate("remove streams", self.clean_up_streams(&known))?;
+        tolerate("remove streams", self.streams.clean_up(&known))?;
         tolerate("remove pipes", self.clean_up_pipes())
     }
 

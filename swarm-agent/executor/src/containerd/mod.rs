@@ -13,6 +13,20 @@
 //! | `client`, `cgroup`, `shims` | the connection; processes that containerd has lost |
 //! | `deadline`, `publisher` | how long each call may take; events for subscribers |
 //!
+//! # Parts
+//!
+//! [`Engine`] creates, starts, ends and removes containers. Each other subject has a type that
+//! holds only what it uses.
+//!
+//! | type | subject |
+//! |---|---|
+//! | [`ContainerStore`] | a container's record, task, directory and lock |
+//! | [`ImageStore`] | pulls, names, archives and garbage collection of images |
+//! | [`VolumeMounts`] | volumes and bind sources during a run |
+//! | [`ExecRunner`] | commands in running containers |
+//! | [`HealthMonitors`] | health checks |
+//! | [`Attachments`] | clients of a container's output and stdin |
+//!
 //! # Lock order
 //!
 //! A caller that holds several [`KeyedLock`]s takes them from top to bottom.
@@ -65,11 +79,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use self::client::Api;
-use self::container::attach::Attachments;
+use self::container::attach::{Attachments, read_log};
 use self::container::exec::ExecRunner;
 use self::container::health::HealthMonitors;
 use self::container::interrupts::Interrupts;
 use self::container::oom_scores::OomScores;
+use self::container::stdio::StreamDirs;
 use self::container::store::ContainerStore;
 use self::container::unfinished::UnfinishedSet;
 use self::container::volumes::VolumeMounts;
@@ -180,33 +195,39 @@ pub struct ContainerdExecutor {
     exec_sessions: std::sync::Mutex<Vec<(ContainerId, std::sync::Weak<()>)>>,
 }
 
-/// What the parts of this module share.
+/// The lifecycle of containers, from creation to removal, and the parts that it drives. No part
+/// refers back to it.
 #[derive(Debug)]
 struct Engine {
     api: Api,
     config: Arc<ContainerdConfig>,
+    events: Publisher,
+
     host: HostFeatures,
     apparmor: Arc<AppArmor>,
     /// Those of the configuration, after the built-in ones.
     default_ulimits: Vec<Ulimit>,
-    containers: Arc<ContainerStore>,
-    volumes: VolumeStore,
-    plugin_volumes: PluginVolumes,
-    interrupts: Interrupts,
-    /// Secrets and configs.
-    secrets: SecretsTmpfs,
     /// Path on the host.
     init_binary: PathBuf,
+
+    containers: Arc<ContainerStore>,
     images: Arc<ImageStore>,
+    mounts: VolumeMounts,
+    execs: Arc<ExecRunner>,
+    health: Arc<HealthMonitors>,
+    attachments: Attachments,
+
+    volumes: VolumeStore,
+    plugin_volumes: PluginVolumes,
+    /// Secrets and configs.
+    secrets: SecretsTmpfs,
+    streams: StreamDirs,
+
+    interrupts: Interrupts,
     /// Locks by container: one commit at a time may pause it.
     commits: KeyedLock,
-    mounts: VolumeMounts,
     unfinished: UnfinishedSet,
     oom_scores: OomScores,
-    health: Arc<HealthMonitors>,
-    execs: Arc<ExecRunner>,
-    attachments: Attachments,
-    events: Publisher,
 }
 
 impl ContainerdExecutor {
@@ -318,7 +339,7 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn attach(&self, id: &ContainerId, spec: AttachSpec) -> Result<Attachment, Error> {
-        Engine::attach(&self.engine, id, spec).await
+        self.engine.attachments.attach(id, spec).await
     }
 
     async fn resize(&self, id: &ContainerId, size: [u16; 2]) -> Result<(), Error> {
@@ -426,7 +447,8 @@ impl Executor for ContainerdExecutor {
 
     async fn logs(&self, id: &ContainerId, query: &LogQuery) -> Result<LogStream, Error> {
         let record = self.engine.containers.record(id).await?;
-        self.engine.read_log(id, &record, query.clone())
+        let directory = self.engine.containers.directory(id);
+        read_log(directory, &record, query.clone())
     }
 
     fn events(&self) -> EventStream {
@@ -478,6 +500,7 @@ impl Engine {
         let own_init = || init::path(&config.state_dir);
         let init_binary = config.init_binary.clone().unwrap_or_else(own_init);
         let secrets = SecretsTmpfs::new(&config.run_dir);
+        let streams = StreamDirs::new(&config.run_dir);
         let interrupts = Interrupts::new();
         let events = Publisher::new();
 
@@ -504,28 +527,30 @@ impl Engine {
             Arc::clone(&execs),
             events.clone(),
         );
+        let attachments = Attachments::new(api.clone(), Arc::clone(&containers), streams.clone());
 
         Ok(Self {
             api,
             config,
+            events,
             host,
             apparmor,
             default_ulimits,
+            init_binary,
             containers,
+            images: Arc::new(images),
+            mounts,
+            execs,
+            health: Arc::new(health),
+            attachments,
             volumes,
             plugin_volumes,
-            interrupts,
             secrets,
-            init_binary,
-            images: Arc::new(images),
+            streams,
+            interrupts,
             commits: KeyedLock::default(),
-            mounts,
             unfinished: UnfinishedSet::default(),
             oom_scores: OomScores::default(),
-            health: Arc::new(health),
-            execs,
-            attachments: Attachments::default(),
-            events,
         })
     }
 

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures::future::pending;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use swarm_agent_logs::live::{self, Frame};
 use swarm_agent_logs::{LogQuery, LogSource, LogStream, reader};
+use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
 use swarm_model::logs::driver::LogPlan;
 use tokio::io::AsyncWriteExt as _;
@@ -21,8 +22,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::record::Record;
-use super::stdio::STDIN;
-use crate::containerd::Engine;
+use super::stdio::{STDIN, StreamDirs};
+use super::store::ContainerStore;
+use crate::container_dir::ContainerDir;
+use crate::containerd::client::Api;
 use crate::executor::Attachment;
 use crate::spec::{AttachSpec, ContainerId, closes_stdin};
 use crate::{Error, Timestamp};
@@ -36,9 +39,15 @@ type Output = BoxStream<'static, (LogSource, Bytes)>;
 /// Whether the process has been started. The sender is dropped when the run has ended.
 type Run = watch::Receiver<bool>;
 
-/// The clients of each container. Changed only under the container's lock.
-#[derive(Debug, Default)]
-pub(crate) struct Attachments(Mutex<BTreeMap<ContainerId, Vec<Client>>>);
+/// Attaches clients to containers, and tells them when a run starts and ends.
+#[derive(Debug)]
+pub(crate) struct Attachments {
+    api: Api,
+    containers: Arc<ContainerStore>,
+    streams: StreamDirs,
+    /// The clients of each container. Changed only under the container's lock.
+    clients: Mutex<BTreeMap<ContainerId, Vec<Client>>>,
+}
 
 #[derive(Debug)]
 struct Client {
@@ -48,8 +57,13 @@ struct Client {
 }
 
 impl Attachments {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Vec<Client>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn new(api: Api, containers: Arc<ContainerStore>, streams: StreamDirs) -> Self {
+        Self {
+            api,
+            containers,
+            streams,
+            clients: Mutex::default(),
+        }
     }
 
     /// `connection` is `None` for a client of the next run.
@@ -67,7 +81,7 @@ impl Attachments {
             }
             None => Some(sender),
         };
-        let mut all = self.lock();
+        let mut all = lock(&self.clients);
         let clients = all.entry(id.clone()).or_default();
         clients.retain(|client| !client.run.is_closed());
         clients.push(Client { run, waiting });
@@ -75,14 +89,14 @@ impl Attachments {
     }
 
     /// Connects the clients that wait to the log shim of a new task.
-    pub(super) async fn connect(&self, id: &ContainerId, streams: &Path) {
+    pub(super) async fn connect(&self, id: &ContainerId) {
         let waiting: Vec<_> = {
-            let mut all = self.lock();
+            let mut all = lock(&self.clients);
             let clients = all.get_mut(id).into_iter().flatten();
             clients.filter_map(|client| client.waiting.take()).collect()
         };
         for client in waiting {
-            match live::connect(streams).await {
+            match live::connect(&self.streams.directory(id)).await {
                 // The client may have left.
                 Ok(connection) => drop(client.send(connection)),
                 Err(error) => {
@@ -93,51 +107,53 @@ impl Attachments {
     }
 
     pub(super) fn started(&self, id: &ContainerId) {
-        for client in self.lock().get(id).into_iter().flatten() {
+        for client in lock(&self.clients).get(id).into_iter().flatten() {
             client.run.send_replace(true);
         }
     }
 
     /// The run has ended. Clients still get the rest of its output.
     pub(super) fn end(&self, id: &ContainerId) {
-        self.lock().remove(id);
+        lock(&self.clients).remove(id);
     }
 
     pub(crate) fn end_all(&self) {
-        self.lock().clear();
+        lock(&self.clients).clear();
     }
-}
 
-impl Engine {
     pub(crate) async fn attach(
-        engine: &Arc<Self>,
+        &self,
         id: &ContainerId,
         spec: AttachSpec,
     ) -> Result<Attachment, Error> {
-        let _attaching = engine.containers.lock(id).await;
-        let record = engine.containers.record(id).await?;
-        let history = engine.containers.directory(id).history();
+        let _attaching = self.containers.lock(id).await;
+        let record = self.containers.record(id).await?;
+        let history = self.containers.directory(id).history();
         let can_start = record.setup.standalone.is_some() || !history.closed;
+
         let mut connection = None;
         if spec.stream && history.is_running() {
-            connection = live::connect(&engine.streams_dir(id)).await.ok();
+            connection = live::connect(&self.streams.directory(id)).await.ok();
         }
         if connection.is_none() && (!spec.stream || history.is_running() || !can_start) {
-            return engine.attach_to_log(id, &record, spec);
+            return self.attach_to_log(id, &record, spec);
         }
+
         if spec.logs {
             check_log_is_kept(&record)?;
         }
-        let log = spec.logs.then(|| engine.containers.directory(id).log());
+        let log = spec.logs.then(|| self.containers.directory(id).log());
         // The log of a running container is read up to where the log shim takes over.
         let (earlier, log) = match connection {
             Some(_) => (stream::empty().boxed(), log),
             None => (replay(log.as_deref(), time::now()), None),
         };
-        let (connected, run) = engine.attachments.add(id, connection);
+
+        let (connected, run) = self.add(id, connection);
         let closes_stdin = closes_stdin(&record.setup);
         let stdin = (spec.stdin && record.setup.spec.open_stdin)
-            .then(|| Self::feed_stdin(engine, id, run.clone(), closes_stdin));
+            .then(|| self.feed_stdin(id, run.clone(), closes_stdin));
+
         let (sender, frames) = mpsc::channel(CHANNEL_CHUNKS);
         tokio::spawn(relay(connected, run, sender));
         let later =
@@ -162,7 +178,7 @@ impl Engine {
             tail: (!spec.logs).then_some(0),
             ..LogQuery::default()
         };
-        let output = match self.read_log(id, record, query) {
+        let output = match read_log(self.containers.directory(id), record, query) {
             Err(Error::LogsNotKept) if !spec.logs => stream::empty().boxed(),
             lines => texts(lines?),
         };
@@ -173,49 +189,33 @@ impl Engine {
         })
     }
 
-    /// Following ends with the current run. A task's container that has not started yet is waited
-    /// for.
-    pub(crate) fn read_log(
-        &self,
-        id: &ContainerId,
-        record: &Record,
-        mut query: LogQuery,
-    ) -> Result<LogStream, Error> {
-        check_log_is_kept(record)?;
-        let directory = self.containers.directory(id);
-        let (log, first) = (directory.log(), directory.history());
-        query.follow &= first.started_at.is_some() || record.setup.standalone.is_none();
-        let ended = move || {
-            let history = directory.history();
-            // A container whose directory is gone writes no more lines.
-            !directory.exists() || history.closed || history.earlier_runs != first.earlier_runs
-        };
-        Ok(reader::read(log, query, ended))
-    }
-
     /// Passes a client's input on from the start of the run to its end.
     fn feed_stdin(
-        engine: &Arc<Self>,
+        &self,
         id: &ContainerId,
         mut run: Run,
         closes_stdin: bool,
     ) -> mpsc::Sender<Bytes> {
         let (sender, mut input) = mpsc::channel::<Bytes>(CHANNEL_CHUNKS);
-        let (engine, id, end) = (Arc::clone(engine), id.clone(), ended(run.clone()));
+        let api = self.api.clone();
+        let id = id.clone();
+        let fifo = self.streams.directory(&id).join(STDIN);
+        let end = ended(run.clone());
+
         let feeding = async move {
             if run.wait_for(|started| *started).await.is_err() {
                 return;
             }
-            let fifo = engine.streams_dir(&id).join(STDIN);
             while let Some(bytes) = input.recv().await {
                 if let Err(error) = write_fifo(&fifo, &bytes).await {
                     tracing::debug!(container = %id, %error, "dropping input: stdin is closed");
                 }
             }
             if closes_stdin {
-                engine.api.close_stdin(&id, "").await;
+                api.close_stdin(&id, "").await;
             }
         };
+
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -225,6 +225,27 @@ impl Engine {
         });
         sender
     }
+}
+
+/// Reads a container's log. Following ends with the current run. A task's container that has not
+/// started yet is waited for.
+pub(crate) fn read_log(
+    directory: ContainerDir,
+    record: &Record,
+    mut query: LogQuery,
+) -> Result<LogStream, Error> {
+    check_log_is_kept(record)?;
+
+    let log = directory.log();
+    let first = directory.history();
+    query.follow &= first.started_at.is_some() || record.setup.standalone.is_none();
+
+    let ended = move || {
+        let history = directory.history();
+        // A container whose directory is gone writes no more lines.
+        !directory.exists() || history.closed || history.earlier_runs != first.earlier_runs
+    };
+    Ok(reader::read(log, query, ended))
 }
 
 fn check_log_is_kept(record: &Record) -> Result<(), Error> {

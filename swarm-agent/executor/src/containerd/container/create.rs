@@ -186,7 +186,7 @@ impl Engine {
             self.remove_later(id, snapshotter, error);
         })?;
         self.mounts.remove_tmpfs(id).await?;
-        self.remove_streams(id)?;
+        self.streams.remove(id)?;
         // The container decided how much there is to remove.
         joined(tokio::task::spawn_blocking(move || directory.remove())).await
     }

@@ -191,8 +191,8 @@ impl Engine {
         mut history: History,
     ) -> Result<(), Error> {
         self.remove_oom_score(id);
-        self.wait_for_log_shim(id).await;
-        self.remove_streams(id)?;
+        self.streams.wait_for_log_shim(id).await;
+        self.streams.remove(id)?;
         self.mounts.remove_tmpfs(id).await?;
         if let Some(record) = record {
             self.mounts.release_volumes(id, &record.setup.spec).await;

@@ -126,7 +126,7 @@ impl Engine {
             return Err(start_failure(&error));
         }
         let standalone = record.setup.standalone.as_ref();
-        self.attachments.connect(id, &self.streams_dir(id)).await;
+        self.attachments.connect(id).await;
         let started = History {
             started_at: Some(time::now()),
             earlier_runs: before.earlier_runs + u64::from(before.started_at.is_some()),

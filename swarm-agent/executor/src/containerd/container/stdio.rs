@@ -56,16 +56,51 @@ pub(super) struct Stdio {
     pub(super) log_plugin: Option<Outcome>,
 }
 
+/// The directories of running containers' streams, `<run>/streams/<id>`.
+#[derive(Clone, Debug)]
+pub(crate) struct StreamDirs {
+    root: PathBuf,
+}
+
+impl StreamDirs {
+    pub(crate) fn new(run_dir: &Path) -> Self {
+        Self {
+            root: run_dir.join("streams"),
+        }
+    }
+
+    /// The directory that holds a container's FIFOs and its log shim's socket during a run.
+    pub(super) fn directory(&self, id: &ContainerId) -> PathBuf {
+        self.root.join(id.as_str())
+    }
+
+    /// containerd itself waits only for the log shim of a container without stdin and terminal.
+    pub(super) async fn wait_for_log_shim(&self, id: &ContainerId) {
+        let Ok(mut connection) = live::connect(&self.directory(id)).await else {
+            return;
+        };
+        let mut nowhere = tokio::io::sink();
+        let ended = tokio::io::copy(&mut connection, &mut nowhere);
+        if tokio::time::timeout(LOG_SHIM_TIMEOUT, ended).await.is_err() {
+            tracing::warn!(container = %id, "the log shim has not ended; the last lines may be logged late");
+        }
+    }
+
+    pub(super) fn remove(&self, id: &ContainerId) -> Result<(), Error> {
+        let path = self.directory(id);
+        dir_tree::remove(&path).map_err(Error::file("remove", path))
+    }
+
+    /// Removes the streams of containers that are gone.
+    pub(crate) fn clean_up(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
+        let entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
+        let ids = entries.filter_map(|entry| ContainerId::new(entry.file_name().to_str()?).ok());
+        ids.filter(|id| !known.contains(id.as_str()))
+            .try_for_each(|id| self.remove(&id))
+    }
+}
+
 impl Engine {
-    fn streams_root(&self) -> PathBuf {
-        self.config.run_dir.join("streams")
-    }
-
-    /// Holds the FIFOs and the log shim's socket during a run.
-    pub(super) fn streams_dir(&self, id: &ContainerId) -> PathBuf {
-        self.streams_root().join(id.as_str())
-    }
-
     pub(super) async fn open_stdio(
         &self,
         id: &ContainerId,
@@ -78,8 +113,8 @@ impl Engine {
             let check = move || collector::check(&target, &environment);
             joined(tokio::task::spawn_blocking(check)).await?;
         }
-        let streams = self.streams_dir(id);
-        self.remove_streams(id)?;
+        let streams = self.streams.directory(id);
+        self.streams.remove(id)?;
         let mut private = fs::DirBuilder::new();
         private.recursive(true).mode(0o700);
         private
@@ -145,34 +180,6 @@ impl Engine {
                 reason: "the container was stopped before its log plugin replied".to_owned(),
             }),
         }
-    }
-
-    /// containerd itself waits only for the log shim of a container without stdin and terminal.
-    pub(super) async fn wait_for_log_shim(&self, id: &ContainerId) {
-        let Ok(mut connection) = live::connect(&self.streams_dir(id)).await else {
-            return;
-        };
-        let mut nowhere = tokio::io::sink();
-        let ended = tokio::io::copy(&mut connection, &mut nowhere);
-        if tokio::time::timeout(LOG_SHIM_TIMEOUT, ended).await.is_err() {
-            tracing::warn!(container = %id, "the log shim has not ended; the last lines may be logged late");
-        }
-    }
-
-    pub(super) fn remove_streams(&self, id: &ContainerId) -> Result<(), Error> {
-        let path = self.streams_dir(id);
-        dir_tree::remove(&path).map_err(Error::file("remove", path))
-    }
-
-    /// Removes the streams of containers that are gone.
-    pub(crate) fn clean_up_streams(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
-        let entries = fs::read_dir(self.streams_root())
-            .into_iter()
-            .flatten()
-            .flatten();
-        let ids = entries.filter_map(|entry| ContainerId::new(entry.file_name().to_str()?).ok());
-        ids.filter(|id| !known.contains(id.as_str()))
-            .try_for_each(|id| self.remove_streams(&id))
     }
 
     /// Sets the height and width of the terminal of a container's own process.
