@@ -22,7 +22,7 @@ use super::mounts::{NONE, privately};
 use crate::table::{Median, Peer, Row, Wanted};
 
 /// What the kernel leaves of 1.5 GB.
-const MEMINFO: &str = "MemTotal:        1480000 kB\n";
+const MEM_TOTAL: &str = "MemTotal:        1480000 kB\n";
 /// 53 MiB for netfilter's number of connections, and the rest for all other maps.
 const TARGET_MIB: f64 = 80.0;
 
@@ -34,7 +34,12 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf) -> Result<Vec<Row>> {
         manager,
     })?;
     let meminfo = lab.directory().join("meminfo");
-    fs::write(&meminfo, MEMINFO)?;
+    let real = fs::read_to_string("/proc/meminfo")?;
+    let others: String = real
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with("MemTotal:"))
+        .collect();
+    fs::write(&meminfo, [MEM_TOTAL, &others].concat())?;
     // The lab is taken down from the namespace in which it has made its mounts.
     let mut swarm = Swarm { lab };
     privately(|| {

@@ -12,7 +12,13 @@ use swarm_tests_netns::run_with_stdin;
 fn small_hosts(plan: &Plan) -> Lab {
     let mut lab = Lab::start(plan).unwrap();
     let meminfo = lab.directory().join("meminfo");
-    fs::write(&meminfo, "MemTotal: 1980000 kB\nMemAvailable: 1500000 kB\n").unwrap();
+    let real = fs::read_to_string("/proc/meminfo").unwrap();
+    let others: String = real
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with("Mem"))
+        .collect();
+    let small = "MemTotal: 1980000 kB\nMemFree: 1500000 kB\nMemAvailable: 1500000 kB\n";
+    fs::write(&meminfo, [small, &others].concat()).unwrap();
     let library = format!("{}.so", meminfo.display());
     let define = format!("-DMEMINFO=\"{}\"", meminfo.display());
     let words = [
