@@ -6,17 +6,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use procfs_core::{
+    FromRead as _, Meminfo, ProcessCGroup, ProcessCGroups, net::InterfaceDeviceStatus,
+};
 use swarm_agent_executor::cgroup_processes;
 use swarm_api::container::stats::{
     CpuStats, CpuUsage, DiskCounter, InterfaceStats, MemoryStats, PidsStats, ResourceUsage,
     ThrottlingData,
 };
 
+use super::cpu_ticks::{CpuTicks, TICKS_PER_SECOND};
+
 /// Where control groups are mounted: all controllers with version 2, or a directory for each with
 /// version 1.
 const ROOT: &str = "/sys/fs/cgroup";
-/// Nanoseconds of a tick of `/proc/stat` (100 per second on all architectures that Linux supports).
-const TICK: u64 = 10_000_000;
+/// Nanoseconds of a tick.
+const TICK: u64 = 1_000_000_000 / TICKS_PER_SECOND;
 const MICROSECOND: u64 = 1_000;
 
 /// The cgroup that freezes a running container.
@@ -33,8 +38,8 @@ pub(crate) fn freezer(id: &str, pid: u32) -> Option<PathBuf> {
 struct Cgroups<'a> {
     root: &'a Path,
     id: &'a str,
-    /// `/proc/PID/cgroup` of its init process. Lines are `number:controllers:path`.
-    of_init: String,
+    /// The cgroups of its init process.
+    of_init: Vec<ProcessCGroup>,
 }
 
 impl<'a> Cgroups<'a> {
@@ -42,7 +47,9 @@ impl<'a> Cgroups<'a> {
         Some(Self {
             root: Path::new(ROOT),
             id,
-            of_init: fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?,
+            of_init: ProcessCGroups::from_file(format!("/proc/{pid}/cgroup"))
+                .ok()?
+                .0,
         })
     }
 
@@ -50,18 +57,15 @@ impl<'a> Cgroups<'a> {
     /// process may have moved to a child, as systemd does. Whatever the runtime and the driver, the
     /// container's own cgroup has its identifier in the name.
     fn directory(&self, controller: &str) -> Option<PathBuf> {
-        let mut lines = self.of_init.lines().filter_map(|line| {
-            let (names, path) = line.split_once(':')?.1.split_once(':')?;
-            Some((names, path.trim_start_matches('/')))
-        });
-        let mut own = lines
-            .clone()
-            .filter(|(names, _)| names.split(',').any(|name| name == controller));
-        let (mut directory, path) = match own.next() {
-            Some((_, path)) => (self.root.join(controller), path),
-            None => (self.root.into(), lines.rfind(|it| it.0.is_empty())?.1),
+        let has_controller =
+            |cgroup: &&ProcessCGroup| cgroup.controllers.iter().any(|name| name == controller);
+        let is_unified = |cgroup: &&ProcessCGroup| cgroup.controllers.is_empty();
+        let (mut directory, cgroup) = match self.of_init.iter().find(has_controller) {
+            Some(cgroup) => (self.root.join(controller), cgroup),
+            None => (self.root.into(), self.of_init.iter().rfind(is_unified)?),
         };
-        for name in path.split('/') {
+
+        for name in cgroup.pathname.trim_start_matches('/').split('/') {
             directory.push(name);
             if name.contains(self.id) {
                 break;
@@ -100,7 +104,7 @@ impl<'a> Cgroups<'a> {
         (usage, throttling)
     }
 
-    fn memory(&self, meminfo: &str) -> MemoryStats {
+    fn memory(&self, host_memory_bytes: u64) -> MemoryStats {
         let read = |files: &[&str]| self.read("memory", files);
         let ooms = pairs(&read(&["memory.events"])).remove("oom");
         let mut stats = pairs(&read(&["memory.stat"]));
@@ -115,7 +119,10 @@ impl<'a> Cgroups<'a> {
             usage: number(&read(&["memory.usage_in_bytes", "memory.current"])),
             max_usage: number(&read(&["memory.max_usage_in_bytes", "memory.peak"])),
             failcnt: ooms.unwrap_or_else(|| number(&read(&["memory.failcnt"]))),
-            limit: memory_limit(&read(&["memory.limit_in_bytes", "memory.max"]), meminfo),
+            limit: memory_limit(
+                &read(&["memory.limit_in_bytes", "memory.max"]),
+                host_memory_bytes,
+            ),
             stats,
         }
     }
@@ -130,17 +137,17 @@ impl<'a> Cgroups<'a> {
         }
     }
 
-    /// `stat` and `meminfo` are the host's files in `/proc`.
-    fn usage(&self, stat: &str, meminfo: &str) -> ResourceUsage {
+    fn usage(&self, host_ticks: CpuTicks, host_memory_bytes: u64) -> ResourceUsage {
         let (cpu_usage, throttling_data) = self.cpu();
         let counters = |v1: &str, v2| disks(&self.read("blkio", &[v1, "io.stat"]), v2);
         ResourceUsage {
             cpu: CpuStats {
                 cpu_usage,
                 throttling_data,
-                ..host_time(stat)
+                system_cpu_usage: host_ticks.total * TICK,
+                online_cpus: host_ticks.cpus,
             },
-            memory: self.memory(meminfo),
+            memory: self.memory(host_memory_bytes),
             pids: self.pids(),
             disk_bytes: counters("blkio.throttle.io_service_bytes_recursive", "bytes"),
             disk_operations: counters("blkio.throttle.io_serviced_recursive", "ios"),
@@ -160,10 +167,14 @@ pub(crate) fn read_usage(id: &str, pid: u32) -> ResourceUsage {
     let Some(cgroups) = Cgroups::of(id, pid) else {
         return ResourceUsage::default();
     };
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+
+    let host_ticks = CpuTicks::read().unwrap_or_default();
+    let host_memory_bytes = Meminfo::from_file("/proc/meminfo").map_or(0, |host| host.mem_total);
+    let devices = InterfaceDeviceStatus::from_file(format!("/proc/{pid}/net/dev"));
+
     ResourceUsage {
-        networks: interfaces(&read(&format!("/proc/{pid}/net/dev"))),
-        ..cgroups.usage(&read("/proc/stat"), &read("/proc/meminfo"))
+        networks: devices.map(interfaces).unwrap_or_default(),
+        ..cgroups.usage(host_ticks, host_memory_bytes)
     }
 }
 
@@ -180,32 +191,11 @@ fn pairs(text: &str) -> BTreeMap<String, u64> {
     text.lines().filter_map(pair).collect()
 }
 
-/// The host's CPU time from `/proc/stat`: its first line has the sum of all CPUs, then each has its
-/// own.
-fn host_time(stat: &str) -> CpuStats {
-    let mut lines = stat.lines().filter(|line| line.starts_with("cpu"));
-    let sum = lines.next().unwrap_or_default().split_whitespace().skip(1);
-    // The last two fields, time of guests, are contained in others.
-    let ticks: u64 = sum.take(8).map(number).sum();
-    CpuStats {
-        system_cpu_usage: ticks * TICK,
-        online_cpus: u32::try_from(lines.count()).unwrap_or(u32::MAX),
-        ..CpuStats::default()
-    }
-}
-
 /// The limit of a container, at most what the host has. Without a limit there is a word or a huge
 /// number.
-fn memory_limit(limit: &str, meminfo: &str) -> u64 {
-    let total = meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"));
-    let kilobytes = total.map_or(0, |total| number(total.trim().trim_end_matches(" kB")));
-    let all = kilobytes * 1_024;
-    limit
-        .trim()
-        .parse()
-        .map_or(all, |limit: u64| limit.min(all))
+fn memory_limit(limit: &str, host_memory_bytes: u64) -> u64 {
+    let limit = limit.trim().parse().unwrap_or(u64::MAX);
+    limit.min(host_memory_bytes)
 }
 
 /// `8:0 Read 4096` with version 1, `8:0 rbytes=4096 wbytes=0 rios=1 ...` with version 2, where
@@ -237,44 +227,23 @@ fn disks(text: &str, unit: &str) -> Vec<DiskCounter> {
     found
 }
 
-/// Traffic from `/proc/PID/net/dev`: eight numbers of what was received, then eight of what was
-/// sent.
-fn interfaces(text: &str) -> BTreeMap<String, InterfaceStats> {
-    let interface = |line: &str| {
-        let (name, numbers) = line.split_once(':')?;
-        let numbers: Vec<u64> = numbers.split_whitespace().map(number).collect();
-        let [
-            rx_bytes,
-            rx_packets,
-            rx_errors,
-            rx_dropped,
-            _,
-            _,
-            _,
-            _,
-            tx_bytes,
-            tx_packets,
-            tx_errors,
-            tx_dropped,
-            ..,
-        ] = numbers[..]
-        else {
-            return None;
-        };
+/// The traffic of each interface but loopback.
+fn interfaces(devices: InterfaceDeviceStatus) -> BTreeMap<String, InterfaceStats> {
+    let external = devices.0.into_values().filter(|device| device.name != "lo");
+    let counted = external.map(|device| {
         let stats = InterfaceStats {
-            rx_bytes,
-            rx_packets,
-            rx_errors,
-            rx_dropped,
-            tx_bytes,
-            tx_packets,
-            tx_errors,
-            tx_dropped,
+            rx_bytes: device.recv_bytes,
+            rx_packets: device.recv_packets,
+            rx_errors: device.recv_errs,
+            rx_dropped: device.recv_drop,
+            tx_bytes: device.sent_bytes,
+            tx_packets: device.sent_packets,
+            tx_errors: device.sent_errs,
+            tx_dropped: device.sent_drop,
         };
-        Some((name.trim().to_owned(), stats))
-    };
-    let all = text.lines().filter_map(interface);
-    all.filter(|(name, _)| name != "lo").collect()
+        (device.name, stats)
+    });
+    counted.collect()
 }
 
 #[cfg(test)]
@@ -316,12 +285,18 @@ mod tests {
             fs::create_dir_all(&directory).unwrap();
             fs::write(directory.join(words[1]), words[2].replace(';', "\n")).unwrap();
         }
+        let of_init = of_init.replace("PATH", "/a/swarm-c1.scope/init.scope");
         let cgroups = Cgroups {
             root: root.path(),
             id: "c1",
-            of_init: of_init.replace("PATH", "/a/swarm-c1.scope/init.scope"),
+            of_init: ProcessCGroups::from_read(of_init.as_bytes()).unwrap().0,
         };
-        cgroups.usage("", "MemTotal: 4 kB")
+        let host_ticks = CpuTicks {
+            total: 36,
+            idle: 9,
+            cpus: 2,
+        };
+        cgroups.usage(host_ticks, 4_096)
     }
 
     #[test]
@@ -336,7 +311,7 @@ mod tests {
                 "usage_in_kernelmode": 40_000_000, "usage_in_usermode": 50_000_000,
             },
             "throttling_data": {"periods": 3, "throttled_periods": 2, "throttled_time": 1000},
-            "system_cpu_usage": 0, "online_cpus": 0,
+            "system_cpu_usage": 360_000_000, "online_cpus": 2,
         });
         assert_eq!(serde_json::to_value(&v1.cpu).unwrap(), cpu);
         let memory = &v1.memory;
@@ -353,16 +328,12 @@ mod tests {
 
     #[test]
     fn the_kernels_files_are_read_in_both_versions() {
-        let stat = "cpu  1 2 3 4 5 6 7 8 9 10\ncpu0 1 1 1 1 1 1 1 1 1 1\ncpu1 0 1 2 3 4 5 6 7 8 9\nintr 5\n";
-        let time = host_time(stat);
-        assert_eq!((time.system_cpu_usage, time.online_cpus), (36 * TICK, 2));
-        let meminfo = "MemTotal:  4 kB\nMemFree: 1 kB\n";
         for (limit, expected) in [
             ("max\n", 4_096),
             ("9223372036854771712\n", 4_096),
             ("100\n", 100),
         ] {
-            assert_eq!(memory_limit(limit, meminfo), expected);
+            assert_eq!(memory_limit(limit, 4_096), expected);
         }
         let read = |text| {
             let disks = disks(text, "bytes");
@@ -376,7 +347,7 @@ mod tests {
         );
         assert_eq!(read("8:1 rbytes=5 wbytes=6 rios=1 wios=1\n"), expected);
         let dev = "Inter-| Receive | Transmit\n face |bytes packets\n    lo: 1 1 0 0 0 0 0 0 1 1 0 0 0 0 0 0\n  eth0: 1 2 3 4 0 0 0 0 5 6 7 8 0 0 0 0\n";
-        let interfaces = interfaces(dev);
+        let interfaces = interfaces(InterfaceDeviceStatus::from_read(dev.as_bytes()).unwrap());
         assert_eq!(interfaces.len(), 1);
         assert_eq!(
             (interfaces["eth0"].rx_bytes, interfaces["eth0"].tx_dropped),

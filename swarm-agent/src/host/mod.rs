@@ -2,6 +2,7 @@
 //! bound ports.
 
 pub(crate) mod container_usage;
+mod cpu_ticks;
 pub(crate) mod devices;
 pub(crate) mod disk;
 pub(crate) mod facts;

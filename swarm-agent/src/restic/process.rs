@@ -19,6 +19,10 @@ use nix::{
     },
     unistd::Pid,
 };
+use procfs_core::{
+    FromRead as _,
+    process::{Io, Schedstat, Stat},
+};
 use serde::Deserialize;
 use swarm_agent_core::backups::{Watchdog, Work};
 use swarm_agent_executor::Staging;
@@ -287,22 +291,16 @@ impl Output {
     }
 }
 
-/// The counters of a process, see proc_pid_io(5) and proc_pid_stat(5).
+/// The counters of a process, see proc_pid_io(5) and proc_pid_stat(5). They are zero once it
+/// is gone.
 fn work(pid: u32, done_bytes: u64) -> Work {
-    let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
-    let (io, stat) = (read("io"), read("stat"));
-    let read_bytes = io
-        .lines()
-        .find_map(|it| it.strip_prefix("rchar: ")?.parse().ok());
-    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
-    let ticks: u64 = fields
-        .skip(11)
-        .take(2)
-        .filter_map(|it| it.parse::<u64>().ok())
-        .sum();
+    let read_bytes = Io::from_file(format!("/proc/{pid}/io")).map_or(0, |io| io.rchar);
+    let stat = Stat::from_file(format!("/proc/{pid}/stat"));
+    let ticks = stat.map_or(0, |stat| stat.utime + stat.stime);
+
     Work {
         done_bytes,
-        read_bytes: read_bytes.unwrap_or_default(),
+        read_bytes,
         cpu: Duration::from_millis(ticks.saturating_mul(10)) + waits_for_cpu(pid),
     }
 }
@@ -311,15 +309,28 @@ fn work(pid: u32, done_bytes: u64) -> Work {
 fn waits_for_cpu(pid: u32) -> Duration {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .into_iter()
+        .flatten()
         .flatten();
-    let waits = threads.filter_map(|it| {
-        let counters = fs::read_to_string(it.ok()?.path().join("schedstat")).ok()?;
-        counters
-            .split(' ')
-            .nth(1)?
-            .parse()
-            .ok()
-            .map(Duration::from_nanos)
-    });
-    waits.sum()
+    threads
+        .filter_map(|thread| Schedstat::from_file(thread.path().join("schedstat")).ok())
+        .map(|counters| Duration::from_nanos(counters.run_delay))
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_has_done_work_until_it_is_gone() {
+        let own = work(std::process::id(), 7);
+        assert!(own.read_bytes > 0);
+
+        // Above the kernel's highest process ID.
+        let gone = work(u32::MAX, 7);
+        assert_eq!(
+            (gone.done_bytes, gone.read_bytes, gone.cpu),
+            (7, 0, Duration::ZERO)
+        );
+    }
 }

@@ -1,9 +1,9 @@
 //! The capacities of the maps that depend on the host's memory and CPUs. Arrays, LRU maps and ring
 //! buffers take all of their memory at once, and a hash map 16 bytes for each possible entry.
 
-use std::fs;
 use std::ops::RangeInclusive;
 
+use procfs_core::{FromRead as _, Meminfo};
 use swarm_abi::config::{Config, REMOTE_FLOWS_PER_SECOND};
 use swarm_abi::conntrack::table::{self, Kind};
 use swarm_abi::maps::{capacity, names};
@@ -60,22 +60,20 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     pub(super) fn smallest() -> Self {
-        Self::of("MemTotal: 0 kB", 1)
+        Self::of(Some(0), 1)
     }
 
     pub(crate) fn of_host() -> Self {
         let cpus = aya::util::nr_cpus()
             .ok()
             .and_then(|cpus| cpus.try_into().ok());
-        Self::of(
-            &fs::read_to_string("/proc/meminfo").unwrap_or_default(),
-            cpus.unwrap_or(1),
-        )
+        let memory = Meminfo::from_file("/proc/meminfo").ok();
+        let kib = memory.map(|memory| memory.mem_total / 1_024);
+        Self::of(kib, cpus.unwrap_or(1))
     }
 
-    fn of(meminfo: &str, cpus: u32) -> Self {
-        let total = meminfo.split_whitespace().nth(1); // "MemTotal:  24681284 kB"
-        let kib: Option<u64> = total.and_then(|total| total.parse().ok());
+    /// `kib` is the host's memory, if that is known.
+    fn of(kib: Option<u64>, cpus: u32) -> Self {
         let kib = kib.map(|kib| kib.try_into().unwrap_or(u32::MAX));
         Self {
             kib: kib.unwrap_or_default(),
@@ -121,7 +119,7 @@ impl Sizes {
 
     /// Whether the capacity of a map depends on the host.
     pub(super) fn has(map: &str) -> bool {
-        Self::of("", 1).maps(0).any(|(name, _)| name == map)
+        Self::of(None, 1).maps(0).any(|(name, _)| name == map)
     }
 
     /// Those maps with their capacities, for a flow table with so many sets of forward keys.
@@ -176,43 +174,43 @@ mod tests {
 
     #[test]
     fn capacities_follow_the_memory_of_the_host() {
-        for (meminfo, flows, flows_per_client, divisor) in [
-            ("MemTotal:  1048576 kB", 36_864, 2_304, 4),
-            ("MemTotal:  1048580 kB", 65_536, 4_096, 4),
-            ("MemTotal:  3950000 kB", 65_536, 4_096, 2),
-            ("MemTotal:  4194308 kB", 262_144, 16_384, 1),
-            ("MemTotal:  24681284 kB\nMemFree: 5 kB", 262_144, 16_384, 1),
-            ("MemTotal:  9000000000 kB", 589_824, 36_864, 1),
-            ("", 36_864, 2_304, 1),
+        for (kib, flows, flows_per_client, divisor) in [
+            (Some(1_048_576), 36_864, 2_304, 4),
+            (Some(1_048_580), 65_536, 4_096, 4),
+            (Some(3_950_000), 65_536, 4_096, 2),
+            (Some(4_194_308), 262_144, 16_384, 1),
+            (Some(24_681_284), 262_144, 16_384, 1),
+            (Some(9_000_000_000), 589_824, 36_864, 1),
+            (None, 36_864, 2_304, 1),
         ] {
-            let sizes = Sizes::of(meminfo, 2);
+            let sizes = Sizes::of(kib, 2);
             let config = default_config(sizes);
             let held = [Kind::Port, Kind::Nat].map(|kind| config.flows.established(kind));
             let found = (held, config.flows_per_client, sizes.divisor);
-            assert_eq!(found, ([flows; 2], flows_per_client, divisor), "{meminfo}");
+            assert_eq!(found, ([flows; 2], flows_per_client, divisor), "{kib:?}");
         }
     }
 
     #[test]
     fn all_cpus_together_track_new_flows_no_faster_than_the_table_holds_them() {
-        for (meminfo, cpus) in [
-            ("MemTotal:  1480000 kB", 2),
-            ("MemTotal:  1480000 kB", 32),
-            ("MemTotal:  64000000 kB", 32),
+        for (kib, cpus) in [
+            (Some(1_480_000), 2),
+            (Some(1_480_000), 32),
+            (Some(64_000_000), 32),
         ] {
-            let sizes = Sizes::of(meminfo, cpus);
+            let sizes = Sizes::of(kib, cpus);
             let config = default_config(sizes);
             let in_three_seconds = 3 * cpus * config.remote_flows_per_second;
             assert!(
                 in_three_seconds as usize <= config.flows.slots(Kind::Port),
-                "{meminfo}"
+                "{kib:?}"
             );
         }
     }
 
     #[test]
     fn no_lru_map_is_too_small_for_the_cpus() {
-        let maps: Vec<_> = Sizes::of("MemTotal:  1480000 kB", 32).maps(0).collect();
+        let maps: Vec<_> = Sizes::of(Some(1_480_000), 32).maps(0).collect();
         let is_lru = |name| LRU.iter().any(|map| map.0 == name);
         assert!(
             maps.iter()

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 
 struct Shim {
     pid: i32,
@@ -49,7 +51,7 @@ pub(super) fn kill_idle(socket: &Path, namespace: &str, has_task: impl Fn(&str) 
             // containerd removes the directory when it has given up. Before that it would take the
             // end for the container's.
             && fs::read_link(shim.process.join("cwd")).is_ok_and(|directory| !directory.exists())
-            && is_childless(&shim.process)
+            && is_childless(shim.pid)
         {
             shim.end("containerd has forgotten");
         }
@@ -72,14 +74,44 @@ pub(super) fn init_pid(socket: &Path, namespace: &str, container: &str) -> Optio
     pid.trim().parse().ok().map(Pid::from_raw)
 }
 
-/// Whether no process has the one with this directory in `/proc` as its parent.
-fn is_childless(process: &Path) -> bool {
-    let line = format!(
-        "\nPPid:\t{}\n",
-        process.file_name().unwrap_or_default().display()
-    );
+/// Whether no process has this one as its parent.
+fn is_childless(pid: i32) -> bool {
     let mut others = fs::read_dir("/proc").into_iter().flatten().flatten();
-    !others.any(|other| {
-        fs::read_to_string(other.path().join("status")).is_ok_and(|status| status.contains(&line))
-    })
+    !others.any(|other| parent_of(&other.path()) == Some(pid))
+}
+
+/// The parent of the process with this directory in `/proc`. `None` if the process is gone.
+fn parent_of(process: &Path) -> Option<i32> {
+    let status = fs::read(process.join("status")).ok()?;
+    // A process may give itself any name, and the parser takes only UTF-8.
+    let status = String::from_utf8_lossy(&status);
+    Some(Status::from_read(status.as_bytes()).ok()?.ppid)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt as _;
+    use std::os::unix::fs::symlink;
+    use std::process::{self, Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_child_is_found_whatever_its_name_until_it_is_gone() {
+        let directory = tempfile::tempdir().unwrap();
+        let binary = directory.path().join(OsStr::from_bytes(b"\xff\nPPid:\t1"));
+        symlink("/bin/sh", &binary).unwrap();
+        // The shell ends with its input, which `wait` closes.
+        let mut child = Command::new(binary).stdin(Stdio::piped()).spawn().unwrap();
+        let process = PathBuf::from(format!("/proc/{}", child.id()));
+        let own = process::id().cast_signed();
+
+        assert_eq!(parent_of(&process), Some(own));
+        assert!(!is_childless(own));
+        assert!(is_childless(child.id().cast_signed()));
+
+        child.wait().unwrap();
+        assert_eq!(parent_of(&process), None);
+    }
 }

@@ -28,6 +28,7 @@ use nix::{
     },
     unistd::Pid,
 };
+use procfs_core::{FromRead as _, process::Status};
 use rustix::{io::Errno, process};
 use swarm_model::backoff::Backoff;
 use tokio::{
@@ -241,12 +242,10 @@ impl ManagerCommand {
         UnixStream::connect(&self.socket).is_ok() || self.running().is_some()
     }
 
-    /// Whether the process runs as the manager's user. One of an earlier release runs as `nobody`.
+    /// Whether the process runs as the manager's user. The operator may have named another since.
     fn has_user(&self, pid: Pid) -> bool {
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"));
-        let real = ids.and_then(|ids| ids.split_whitespace().next()?.parse().ok());
-        real.is_none_or(|uid: u32| uid == self.user.uid)
+        let status = Status::from_file(format!("/proc/{pid}/status")).ok();
+        status.is_none_or(|status| status.ruid == self.user.uid)
     }
 
     /// Whether the process runs the binary as it is on disk now. After an upgrade it does not: the
