@@ -10,15 +10,19 @@ pub(crate) mod tree;
 mod unpack;
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read, Write};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{chroot, fchdir};
 use swarm_agent_volumes::plugin::Holder;
 use swarm_executor_base::sys::decompress::decompressed;
+use tokio::io::DuplexStream;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use self::pack::{Mounts, pack};
 use self::unpack::unpack;
@@ -91,17 +95,22 @@ impl ContainerFiles {
         let (sender, receiver) = mpsc::channel(CHUNKS);
         // A slow reader must not hold the container up.
         drop(self.lock);
-        let (root, mounted) = (self.root, (self.mount_namespace, self.volumes));
+        let root = self.root;
+        let mounted = (self.mount_namespace, self.volumes);
+
         tokio::spawn(async move {
-            let chunks = Chunks(sender.clone());
+            let (writer, reader) = tokio::io::duplex(CHUNK_BYTES);
+            let writer = SyncIoBridge::new(writer);
             let packed = in_thread(move || {
                 let _mounted = mounted;
                 enter(&root)?;
-                let mut out = io::BufWriter::with_capacity(CHUNK_BYTES, chunks);
+                let mut out = io::BufWriter::with_capacity(CHUNK_BYTES, writer);
                 pack(&path, &name, mounts, &mut out)?;
                 out.flush()
             });
-            if let Err(error) = packed.await {
+
+            let (packed, ()) = tokio::join!(packed, forward(reader, &sender));
+            if let Err(error) = packed {
                 // Breaks the response off, unless the client has left already.
                 drop(sender.send(Err(error)).await);
             }
@@ -119,13 +128,16 @@ impl ContainerFiles {
     ) -> io::Result<()> {
         let directory = absolute(directory);
         let owner = self.user.filter(|_| options.as_container_user);
-        let (root, namespace) = (self.root, self.mount_namespace);
+        let root = self.root;
+        let namespace = self.mount_namespace;
         let held = (self.volumes, self.lock);
+        let chunks = ReceiverStream::new(archive).map(io::Result::Ok);
+        let input = SyncIoBridge::new(StreamReader::new(chunks));
+
         let written = in_thread(move || {
             let _held = held;
-            let chunk = Bytes::new();
             // First, because it may start a binary of the host.
-            let archive = decompressed(Received { archive, chunk })?;
+            let archive = decompressed(input)?;
             // The kernel protects only the mount points of the caller's namespace. Unlinking one of
             // another namespace unmounts it there.
             unshare(CloneFlags::CLONE_FS)?;
@@ -178,37 +190,11 @@ async fn in_thread<T: Send + 'static>(
     receiver.await.map_err(stopped)?
 }
 
-/// Hands an archive to the client chunk by chunk.
-struct Chunks(mpsc::Sender<io::Result<Bytes>>);
-
-impl Write for Chunks {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
-        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// An archive that the client sends.
-struct Received {
-    archive: mpsc::Receiver<Bytes>,
-    chunk: Bytes,
-}
-
-impl Read for Received {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            match self.archive.blocking_recv() {
-                Some(chunk) => self.chunk = chunk,
-                None => return Ok(0),
-            }
-        }
-        let count = buffer.len().min(self.chunk.len());
-        buffer[..count].copy_from_slice(&self.chunk.split_to(count));
-        Ok(count)
-    }
+/// Hands an archive to the client chunk by chunk. If the client leaves, the next write to the pipe
+/// fails.
+async fn forward(archive: DuplexStream, client: &mpsc::Sender<io::Result<Bytes>>) {
+    let mut chunks = ReaderStream::with_capacity(archive, CHUNK_BYTES);
+    while let Some(chunk) = chunks.next().await
+        && client.send(chunk).await.is_ok()
+    {}
 }
