@@ -54,7 +54,8 @@ impl Sockets {
     }
 }
 
-/// The port is shared with a resolver of release 0.4.0 or earlier, which passes no sockets on.
+/// Binds new sockets. They share the port with the earlier standby resolver, which keeps its own
+/// until it is dismissed if the handover has failed.
 fn bind() -> io::Result<Descriptors> {
     let address = SocketAddrV4::new(RESOLVER_ADDRESS, swarm_abi::resolver::PORT);
     let bound = |kind| -> nix::Result<OwnedFd> {
