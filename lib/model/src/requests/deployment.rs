@@ -1,6 +1,6 @@
 //! The requests of a deployment as one, and the plan that says what they would do.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
@@ -56,10 +56,51 @@ pub struct DeployedService {
 pub struct DeploymentPlan {
     /// A step for each object. There are none with a refusal.
     pub steps: Vec<PlanStep>,
-    /// Whether the rollouts were too large to be followed to their end.
+    /// Whether a rollout was not followed to its end.
     pub omits_placement: bool,
+    /// The reason for `omits_placement`. A leader of 0.6.0 sends none.
+    pub omission: Option<Omission>,
     /// The first request that would fail.
     pub refusal: Option<PlanRefusal>,
+}
+
+impl DeploymentPlan {
+    /// Returns the note that says what the plan omits, and why.
+    pub fn note(&self) -> Option<String> {
+        let reason = self.omission.unwrap_or_default();
+        let scope = match reason {
+            Omission::NeedsPlugin => " for services that need one",
+            Omission::TooLarge | Omission::Deadline | Omission::NoRest | Omission::Refused => "",
+        };
+
+        self.omits_placement.then(|| {
+            format!(
+                "{reason}, so the plan omits placement{scope}: order, gaps, waiting tasks and moves of volumes"
+            )
+        })
+    }
+}
+
+/// The reason why a dry run has not followed a rollout to its end. It is never a reason to refuse
+/// the deployment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
+pub enum Omission {
+    /// The deployment has more tasks than a dry run places.
+    #[default]
+    #[error("the rollouts are too large to be followed")]
+    TooLarge,
+    /// The leader's time for one plan is up.
+    #[error("the leader ran out of time while it followed the rollouts")]
+    Deadline,
+    /// The simulated leader still had a timer after the most that a dry run waits for.
+    #[error("the simulated rollouts did not come to an end")]
+    NoRest,
+    /// The copy of the store has refused a transaction of the simulated leader.
+    #[error("a step of the simulated rollouts was refused")]
+    Refused,
+    /// A service is on a network whose addresses come from a plugin.
+    #[error("a dry run calls no network plugin")]
+    NeedsPlugin,
 }
 
 /// What would happen to one object.

@@ -99,12 +99,21 @@ pub(super) fn of_removal(before: &Store, id: &ServiceId, step: PlanStep) -> Plan
     }
 }
 
+/// Whether the service's tasks wait for addresses from a plugin, which no dry run calls.
+pub(super) fn needs_plugin(service: &Service, store: &Store) -> bool {
+    let attachments = service.spec.task.networks.iter();
+    let mut networks = attachments.filter_map(|attachment| store.network(&attachment.network));
+    networks.any(|network| network.spec.has_leader_plugins())
+}
+
 /// `new` is the service as its request has left it, and `warnings` are those of that request.
+/// `is_cut_short` means that `world` was stopped before it came to rest.
 pub(super) fn of_service(
     before: &Store,
     new: &Service,
     warnings: Vec<String>,
     world: &World<'_>,
+    is_cut_short: bool,
 ) -> PlanStep {
     let old = before.service(&new.id);
     let mut step = PlanStep {
@@ -120,7 +129,7 @@ pub(super) fn of_service(
     if new.spec.mode.is_job() {
         count_run(old, new, &world.store, &mut step);
     } else {
-        count_rollout(before, new, world, &mut step);
+        count_rollout(before, new, world, is_cut_short, &mut step);
     }
     if step.action == PlanAction::Keep {
         let target = |it: &Service| it.rollback_spec().map(changes::comparable);
@@ -136,10 +145,7 @@ pub(super) fn of_service(
     step.warnings = warnings;
     let after = (new.start_hold).and_then(|_| new.spec.annotations.labels.get(start::AFTER));
     (step.details).extend(after.map(|it| format!("starts after: {it}")));
-    // A dry run calls no plugin, so such tasks would wait for their addresses.
-    let mut networks =
-        (new.spec.task.networks.iter()).filter_map(|it| world.store.network(&it.network));
-    if !world.is_cut_short && !networks.any(|it| it.spec.has_leader_plugins()) {
+    if !is_cut_short && !needs_plugin(new, &world.store) {
         add_placement(before, new, &world.store, &mut step);
     }
     step
@@ -166,7 +172,13 @@ fn count_run(old: Option<&Service>, new: &Service, after: &Store, step: &mut Pla
     }
 }
 
-fn count_rollout(before: &Store, new: &Service, world: &World<'_>, step: &mut PlanStep) {
+fn count_rollout(
+    before: &Store,
+    new: &Service,
+    world: &World<'_>,
+    is_cut_short: bool,
+    step: &mut PlanStep,
+) {
     let after = &world.store;
     let (old_slots, new_slots) = (live_slots(before, &new.id), live_slots(after, &new.id));
     // An outdated task counts too: the rollout stalls, was not followed to its end, or has started
@@ -186,7 +198,7 @@ fn count_rollout(before: &Store, new: &Service, world: &World<'_>, step: &mut Pl
         kept.count() as u64,
         new_slots.len() as u64,
     );
-    if let (true, Some(replicas)) = (world.is_cut_short, new.spec.mode.concurrent_tasks()) {
+    if is_cut_short && let Some(replicas) = new.spec.mode.concurrent_tasks() {
         (kept, has) = (had.min(replicas), replicas);
     }
     step.replaced = kept.min(replaced.len() as u64);

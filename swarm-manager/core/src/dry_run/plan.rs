@@ -7,12 +7,12 @@ use swarm_model::{
     error::{Code, ControlError},
     id::{Random, ServiceId},
     requests::{
-        DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, PlanAction,
-        PlanKind, PlanRefusal, PlanStep, find_service,
+        DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, Omission,
+        PlanAction, PlanKind, PlanRefusal, PlanStep, find_service,
     },
     store::{Change, Draft, Object, Store, Transaction},
     time::Timestamp,
-    types::{FileKind, STACK_LABEL, ServiceSpec},
+    types::{FileKind, STACK_LABEL, Service, ServiceSpec},
 };
 
 use super::{MAX_TASKS, data, outcome, world::World};
@@ -43,33 +43,53 @@ pub fn plan_deployment(
     manager: Manager<'_>,
     rng: &mut dyn Random,
 ) -> DeploymentPlan {
-    let mut world = World::new(store, manager.now, rng, manager.is_late);
-    let nodes = store.nodes().count() as u64;
-    let tasks = (deployment.services.iter()).map(|it| it.spec.mode.concurrent_tasks());
-    let tasks = tasks.fold(0, |sum: u64, it| sum.saturating_add(it.unwrap_or(nodes)));
-    world.is_cut_short = tasks > MAX_TASKS;
+    let world = World::new(store, manager.now, rng, manager.is_late);
+    plan_in(world, store, deployment, manager)
+}
+
+/// Plans `deployment` in `world`, which is a copy of `before`.
+pub(super) fn plan_in<'a>(
+    world: World<'a>,
+    before: &Store,
+    deployment: &'a Deployment,
+    manager: Manager<'a>,
+) -> DeploymentPlan {
+    let is_too_large = count_tasks(before, deployment) > MAX_TASKS;
     let mut planner = Planner {
         world,
         manager,
         deployment,
+        stopped_by: is_too_large.then_some(Omission::TooLarge),
     };
-    match planner.steps(store) {
-        Ok(steps) => DeploymentPlan {
-            steps,
-            omits_placement: planner.world.is_cut_short && !deployment.checks_only,
-            refusal: None,
-        },
-        Err(refusal) => DeploymentPlan {
+
+    planner
+        .plan(before)
+        .unwrap_or_else(|refusal| DeploymentPlan {
             refusal: Some(refusal),
             ..DeploymentPlan::default()
-        },
-    }
+        })
+}
+
+/// Counts the tasks that the deployment's services run at once.
+fn count_tasks(store: &Store, deployment: &Deployment) -> u64 {
+    let nodes = store.nodes().count() as u64;
+    let services = deployment.services.iter();
+    let tasks = services.map(|service| service.spec.mode.concurrent_tasks().unwrap_or(nodes));
+    tasks.fold(0, u64::saturating_add)
 }
 
 struct Planner<'a> {
     world: World<'a>,
     manager: Manager<'a>,
     deployment: &'a Deployment,
+    /// The reason why the world's leader no longer runs. Requests are still checked.
+    stopped_by: Option<Omission>,
+}
+
+/// A service as its request has left it.
+struct RequestedService {
+    service: Service,
+    warnings: Vec<String>,
 }
 
 fn refused(kind: PlanKind, name: &str) -> impl FnOnce(ControlError) -> PlanRefusal {
@@ -89,9 +109,35 @@ fn step(kind: PlanKind, name: &str, action: PlanAction) -> PlanStep {
     }
 }
 
-impl Planner<'_> {
-    fn steps(&mut self, before: &Store) -> Result<Vec<PlanStep>, PlanRefusal> {
-        let (deployment, mut steps, mut services) = (self.deployment, Vec::new(), Vec::new());
+impl<'a> Planner<'a> {
+    fn plan(&mut self, before: &Store) -> Result<DeploymentPlan, PlanRefusal> {
+        let mut plan = DeploymentPlan {
+            steps: self.prepare(before)?,
+            ..DeploymentPlan::default()
+        };
+
+        let mut requested = Vec::new();
+        for service in &self.deployment.services {
+            let warnings = self.warnings(service);
+            let refused = refused(PlanKind::Service, &service.spec.annotations.name);
+            let id = self.service_in_turn(service).map_err(refused)?;
+
+            let stored = self.world.store.service(&id).cloned();
+            requested.extend(stored.map(|service| RequestedService { service, warnings }));
+            self.allocate(|draft| drop(allocate_service(draft, &id)));
+        }
+
+        if !self.deployment.checks_only {
+            self.add_rollouts(before, requested, &mut plan);
+        }
+        Ok(plan)
+    }
+
+    /// Makes the requests that come before those for the services, and returns their steps.
+    fn prepare(&mut self, before: &Store) -> Result<Vec<PlanStep>, PlanRefusal> {
+        let deployment = self.deployment;
+        let mut steps = Vec::new();
+
         for name in &deployment.removed {
             let id = self
                 .remove(name)
@@ -100,39 +146,80 @@ impl Planner<'_> {
             let removal = step(PlanKind::Service, name, PlanAction::Remove);
             steps.push(outcome::of_removal(before, &id, removal));
         }
+
         for network in &deployment.networks {
-            let (kind, name) = (PlanKind::Network, &network.spec.annotations.name);
-            self.network(network).map_err(refused(kind, name))?;
-            steps.push(step(kind, name, PlanAction::Create));
+            let name = &network.spec.annotations.name;
+            self.network(network)
+                .map_err(refused(PlanKind::Network, name))?;
+            steps.push(step(PlanKind::Network, name, PlanAction::Create));
         }
+
         for file in &deployment.files {
             let name = &file.spec.annotations.name;
             steps.push(self.file(file).map_err(refused(file.kind.into(), name))?);
         }
-        for service in &deployment.services {
-            let warnings = self.warnings(service);
-            let requested = self.service(service).or_else(|_| {
-                // A client waits for a port that another service gives up once its rollout may begin.
-                self.world.run();
-                self.service(service)
-            });
-            let name = &service.spec.annotations.name;
-            let id = requested.map_err(refused(PlanKind::Service, name))?;
-            services.extend(
-                self.world
-                    .store
-                    .service(&id)
-                    .map(|it| (it.clone(), warnings)),
-            );
-            self.allocate(|draft| drop(allocate_service(draft, &id)));
-        }
-        if !deployment.checks_only {
-            self.world.run();
-            for (service, warnings) in services {
-                steps.push(outcome::of_service(before, &service, warnings, &self.world));
-            }
-        }
+
         Ok(steps)
+    }
+
+    /// Follows the rollouts to their end, and adds a step for each service.
+    fn add_rollouts(
+        &mut self,
+        before: &Store,
+        requested: Vec<RequestedService>,
+        plan: &mut DeploymentPlan,
+    ) {
+        self.simulate(World::run);
+        let is_cut_short = self.stopped_by.is_some();
+        plan.omission = self.stopped_by;
+
+        for RequestedService { service, warnings } in requested {
+            let step = outcome::of_service(before, &service, warnings, &self.world, is_cut_short);
+            if step.action != PlanAction::Keep && outcome::needs_plugin(&service, &self.world.store)
+            {
+                plan.omission.get_or_insert(Omission::NeedsPlugin);
+            }
+            plan.steps.push(step);
+        }
+
+        plan.omits_placement = plan.omission.is_some();
+    }
+
+    /// Lets the world's leader act, unless it has been stopped.
+    fn simulate(&mut self, act: impl FnOnce(&mut World<'a>) -> Result<(), Omission>) {
+        if self.stopped_by.is_none() {
+            self.stopped_by = act(&mut self.world).err();
+        }
+    }
+
+    /// Requests a service as a client does, which waits for a port that another service gives up
+    /// once its rollout may begin.
+    fn service_in_turn(&mut self, service: &DeployedService) -> Result<ServiceId, ControlError> {
+        self.service(service).or_else(|_| {
+            self.simulate(World::run);
+            if self.stopped_by.is_some() {
+                self.begin_held_rollouts();
+            }
+            self.service(service)
+        })
+    }
+
+    /// Ends the start orders of the services so far, which then give up their old ports. Otherwise
+    /// a dry run that is cut short would refuse a deployment that the swarm accepts.
+    fn begin_held_rollouts(&mut self) {
+        let followed = self.world.rollouts.keys();
+        let services = followed.filter_map(|id| self.world.store.service(id));
+        let held = services.filter(|service| service.start_hold.is_some());
+        let held: Vec<Service> = held.cloned().collect();
+
+        for mut service in held {
+            let id = service.id.clone();
+            service.start_hold = None;
+            self.allocate(|draft| {
+                draft.put_service(service);
+                drop(allocate_service(draft, &id));
+            });
+        }
     }
 
     fn warnings(&self, DeployedService { spec, rollback }: &DeployedService) -> Vec<String> {
@@ -144,12 +231,12 @@ impl Planner<'_> {
             .service_by_name(&spec.annotations.name)
             .filter(|_| *rollback);
         let spec = known.and_then(|it| it.rollback_spec()).unwrap_or(spec);
-        data::warnings(store, spec, !self.world.is_cut_short)
+        data::warnings(store, spec, self.stopped_by.is_none())
     }
 
     fn write(&mut self, transaction: Transaction) -> Result<(), ControlError> {
         (self.manager.check_write)(&self.world.store, &transaction)?;
-        self.world.apply(transaction)
+        Ok(self.world.apply(transaction)?)
     }
 
     /// The leader acts between two requests. The next one's checks depend on its allocations alone.
@@ -157,8 +244,13 @@ impl Planner<'_> {
         let mut draft = Draft::new(&self.world.store, self.world.now);
         allocate(&mut draft);
         let transaction = draft.into_transaction();
-        drop(self.world.apply(transaction));
-        while !self.deployment.checks_only && self.world.lead() {}
+
+        if let Err(reason) = self.world.commit(transaction) {
+            self.stopped_by.get_or_insert(reason);
+        }
+        if !self.deployment.checks_only {
+            self.simulate(World::lead);
+        }
     }
 
     fn remove(&mut self, name: &str) -> Result<ServiceId, ControlError> {

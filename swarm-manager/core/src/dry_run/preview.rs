@@ -5,7 +5,7 @@ use alloc::{borrow::ToOwned as _, collections::BTreeMap, format, string::String}
 use swarm_model::{
     error::{Code, ControlError},
     id::{NodeId, Random, ServiceId},
-    requests::{PlacedTasks, Preview, RefusedNodes},
+    requests::{Omission, PlacedTasks, Preview, RefusedNodes},
     store::{Change, Draft, Object, Store},
     time::Timestamp,
     types::{Node, ServiceMode, ServiceSpec, Task, TaskState},
@@ -38,8 +38,20 @@ pub fn preview_service(
     }
     let mut world = World::new(store, now, rng, &|| false);
     world.apply(created)?;
-    while world.lead() || world.report_volumes() {}
+    place(&mut world).map_err(|reason| {
+        ControlError::new(Code::Unknown, format!("cannot place the tasks: {reason}"))
+    })?;
+
     Ok(describe(&world.store, world.leader.placements(), &id))
+}
+
+/// Runs the scheduler, and the searches for volumes that it waits for. No task starts.
+fn place(world: &mut World<'_>) -> Result<(), Omission> {
+    world.lead()?;
+    while world.report_volumes()? {
+        world.lead()?;
+    }
+    Ok(())
 }
 
 fn check_size(mode: ServiceMode) -> Result<(), ControlError> {

@@ -7,9 +7,9 @@ use alloc::{
 use core::time::Duration;
 
 use swarm_model::{
-    error::ControlError,
     id::{NodeId, Random, ServiceId, TaskId},
-    store::{ObjectId, Store, Transaction},
+    requests::Omission,
+    store::{ObjectId, Store, StoreError, Transaction},
     time::Timestamp,
     types::{Labels, NodeState, Task, TaskState, TaskStatus, Volume, VolumeData},
     volumes::{VolumeFact, VolumeReport},
@@ -18,6 +18,10 @@ use swarm_model::{
 use super::{MAX_TASKS, outcome::Rollout};
 use crate::leader::{Leader, Report};
 
+/// Timers that one run waits for at most. A timer that is set again and again must not keep the run
+/// going.
+const MAX_TIMERS: u64 = 2 * MAX_TASKS;
+
 pub(super) struct World<'a> {
     pub(super) store: Store,
     pub(super) leader: Leader,
@@ -25,8 +29,8 @@ pub(super) struct World<'a> {
     pub(super) rng: &'a mut dyn Random,
     /// The services whose tasks are followed.
     pub(super) rollouts: BTreeMap<ServiceId, Rollout>,
-    /// Whether the leader has been stopped before it came to rest.
-    pub(super) is_cut_short: bool,
+    /// Timers after which [`Self::run`] gives up.
+    pub(super) max_timers: u64,
     is_late: &'a dyn Fn() -> bool,
     began: Timestamp,
     /// How long after `now` the leader has a timer.
@@ -48,7 +52,7 @@ impl<'a> World<'a> {
             now,
             rng,
             rollouts: BTreeMap::new(),
-            is_cut_short: false,
+            max_timers: MAX_TIMERS,
             is_late,
             began: now,
             rest: None,
@@ -63,7 +67,7 @@ impl<'a> World<'a> {
         self.rollouts.insert(id.clone(), Rollout::of(tasks()));
     }
 
-    pub(super) fn apply(&mut self, transaction: Transaction) -> Result<(), ControlError> {
+    pub(super) fn apply(&mut self, transaction: Transaction) -> Result<(), StoreError> {
         let before = self.store.index();
         self.store.apply(before.saturating_add(1), transaction)?;
         // Tasks are ordered by their age.
@@ -81,32 +85,48 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// One step of the leader. Returns whether it has written.
-    pub(super) fn lead(&mut self) -> bool {
-        self.is_cut_short |= (self.is_late)();
-        if self.is_cut_short {
-            return false;
-        }
-        let uptime = self.now.since(self.began);
-        let step = (self.leader).dry_step(&self.store, self.now, uptime, self.rng);
-        self.rest = step.rest;
-        step.transaction.is_some_and(|it| self.apply(it).is_ok())
+    /// Applies a transaction of the leader.
+    pub(super) fn commit(&mut self, transaction: Transaction) -> Result<(), Omission> {
+        self.apply(transaction).or(Err(Omission::Refused))
     }
 
-    /// Runs leader, agents and clock until nothing is left to happen.
-    pub(super) fn run(&mut self) {
-        // A timer that is set again and again must not keep the run going.
-        for _ in 0..2 * MAX_TASKS {
-            while self.lead() || (!self.is_cut_short && (self.report_volumes() || self.obey())) {}
-            match self.rest.filter(|_| !self.is_cut_short) {
-                Some(rest) => self.now = self.now + rest.max(Duration::from_millis(1)),
-                None => return,
+    /// Runs the leader alone until it writes nothing more.
+    pub(super) fn lead(&mut self) -> Result<(), Omission> {
+        loop {
+            if (self.is_late)() {
+                return Err(Omission::Deadline);
+            }
+
+            let uptime = self.now.since(self.began);
+            let step = (self.leader).dry_step(&self.store, self.now, uptime, self.rng);
+            self.rest = step.rest;
+
+            match step.transaction {
+                Some(transaction) => self.commit(transaction)?,
+                None => return Ok(()),
             }
         }
     }
 
+    /// Runs leader, agents and clock until nothing is left to happen.
+    pub(super) fn run(&mut self) -> Result<(), Omission> {
+        for _ in 0..self.max_timers {
+            self.lead()?;
+            while self.report_volumes()? || self.obey()? {
+                self.lead()?;
+            }
+
+            let Some(rest) = self.rest else {
+                return Ok(());
+            };
+            self.now = self.now + rest.max(Duration::from_millis(1));
+        }
+
+        Err(Omission::NoRest)
+    }
+
     /// Every task takes its next step. Returns whether one has.
-    fn obey(&mut self) -> bool {
+    fn obey(&mut self) -> Result<bool, Omission> {
         let (store, mut reports) = (&self.store, Vec::new());
         self.open.retain(|id| {
             let task = store.task(id).filter(|it| is_up(store, &it.node));
@@ -129,7 +149,7 @@ impl<'a> World<'a> {
 
     /// The nodes reply to searches, and do their part of moves. Returns whether that has changed
     /// something.
-    pub(super) fn report_volumes(&mut self) -> bool {
+    pub(super) fn report_volumes(&mut self) -> Result<bool, Omission> {
         let reports = self.store.volumes().flat_map(|volume| {
             let facts = facts(&self.store, volume).into_iter();
             let facts = facts.filter(|(node, _)| is_up(&self.store, node));
@@ -138,10 +158,15 @@ impl<'a> World<'a> {
         self.report(&reports.collect::<Vec<_>>())
     }
 
-    fn report(&mut self, reports: &[(NodeId, Report)]) -> bool {
+    fn report(&mut self, reports: &[(NodeId, Report)]) -> Result<bool, Omission> {
         let reports = reports.iter().map(|(node, report)| (node, report));
         let decided = self.leader.decide_reports(&self.store, reports, self.now);
-        !decided.transaction.is_empty() && self.apply(decided.transaction).is_ok()
+        if decided.transaction.is_empty() {
+            return Ok(false);
+        }
+
+        self.commit(decided.transaction)?;
+        Ok(true)
     }
 }
 

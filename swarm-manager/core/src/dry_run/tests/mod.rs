@@ -1,9 +1,10 @@
 //! Plans of single changes. `edits` compares plans with what then happens.
 
 mod edits;
+mod omissions;
 
 use alloc::{format, string::String, vec::Vec};
-use core::{cell::Cell, time::Duration};
+use core::time::Duration;
 
 use swarm_model::{
     labels::{cron, start},
@@ -25,17 +26,21 @@ const JOB: ServiceMode = ServiceMode::ReplicatedJob {
     total_completions: 2,
 };
 
+fn manager<'a>(cluster: &Cluster, is_late: &'a dyn Fn() -> bool) -> Manager<'a> {
+    Manager {
+        author: "admin",
+        now: cluster.now,
+        check_write: &swarm_model::feature_level::check_write,
+        is_late,
+    }
+}
+
 fn plan_until(
     cluster: &Cluster,
     deployment: &Deployment,
     is_late: &dyn Fn() -> bool,
 ) -> DeploymentPlan {
-    let manager = Manager {
-        author: "admin",
-        now: cluster.now,
-        check_write: &swarm_model::feature_level::check_write,
-        is_late,
-    };
+    let manager = manager(cluster, is_late);
     plan_deployment(
         &cluster.store,
         deployment,
@@ -414,23 +419,4 @@ fn a_plan_names_what_it_undoes_and_the_rollback_that_it_replaces() {
             "a rollback would no longer undo its last change"
         ]
     );
-}
-
-#[test]
-fn a_rollout_that_is_too_large_or_too_slow_is_counted_without_placement() {
-    let mut world = World::new();
-    world.create(service_spec("web", 30));
-    let steps = Cell::new(0);
-    let is_late = || steps.replace(steps.get() + 1) > 20;
-    for (replicas, is_late) in [(10_001, &(|| false) as &dyn Fn() -> bool), (30, &is_late)] {
-        let mut spec = service_spec("web", replicas);
-        new_image(&mut spec);
-        let plan = plan_until(&world.cluster, &of([spec]), is_late);
-        let step = &plan.steps[0];
-        assert!(plan.omits_placement && step.warnings.is_empty(), "{plan:?}");
-        assert_eq!(
-            (step.replaced, step.started, step.stopped),
-            (30, replicas - 30, 0)
-        );
-    }
 }
