@@ -36,9 +36,6 @@ use crate::{
     routes::{lookup, networks, release, swarm::services},
 };
 
-const WITHOUT_PLACEMENT: &str = "the rollouts are too large to be followed, so the plan omits placement: \
-    order, gaps, waiting tasks and moves of volumes";
-
 pub(crate) async fn plan(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
@@ -186,8 +183,8 @@ impl Planner<'_> {
         }
         Ok(Plan {
             changed: plan.steps.iter().any(|it| it.action != PlanAction::Keep),
+            notes: Vec::from_iter(plan.note()),
             steps: plan.steps,
-            notes: Vec::from_iter(plan.omits_placement.then(|| WITHOUT_PLACEMENT.to_owned())),
             refusal: plan.refusal,
         })
     }
