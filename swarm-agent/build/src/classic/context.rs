@@ -128,9 +128,10 @@ fn ignore_file(mut archive: TarReader<impl Read>) -> io::Result<String> {
     for entry in archive.entries()? {
         let entry = entry?;
         if relative(&entry.path()?) == IGNORE_FILE {
-            let mut text = Vec::new();
-            entry.take(MAX_IGNORE_BYTES).read_to_end(&mut text)?;
-            return Ok(String::from_utf8_lossy(&text).into_owned());
+            let mut bytes = Vec::new();
+            entry.take(MAX_IGNORE_BYTES).read_to_end(&mut bytes)?;
+            let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+            return Ok(text.into_owned());
         }
     }
     Ok(String::new())
@@ -184,6 +185,7 @@ mod tests {
         assert_eq!(files_of(&archive("*"), None).unwrap(), hiding(&[]));
         let both = hiding(&["a/Dockerfile", ".dockerignore"]);
         assert_eq!(files_of(&archive("*"), named).unwrap(), both);
+        assert_eq!(files_of(&archive("\u{feff}*\r\n"), named).unwrap(), both);
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
         gzip.write_all(&archive("a")).unwrap();
         let gzip = gzip.finish().unwrap();
