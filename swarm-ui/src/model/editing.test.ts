@@ -51,18 +51,18 @@ test("an environment change touches nothing else, and has its command", () => {
   assert.equal(command("web", change), "swarm-manager service update --env-rm C --env-add 'A=x y' --env-add D= web");
 });
 
-test("an upload may be UTF-8 or UTF-16, with or without a byte order mark, and with CRLF", () => {
-  for (const mark of ["", "\ufeff"]) {
-    const text = `${mark}a: é😀\r\nb: 2\r\n`;
-    for (const bytes of [Buffer.from(text), Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]) {
-      assert.equal(decode(bytes), "a: é😀\nb: 2\n");
-    }
+test("an upload may be UTF-8, or UTF-16 with a byte order mark, and may have CRLF", () => {
+  const text = "a: é😀\r\nb: 2\r\n";
+  const marked = `\ufeff${text}`;
+  const utf16 = [Buffer.from(marked, "utf16le"), Buffer.from(marked, "utf16le").swap16()];
+  for (const bytes of [Buffer.from(text), Buffer.from(marked), ...utf16]) {
+    assert.equal(decode(bytes), "a: é😀\nb: 2\n");
   }
   assert.equal(decode(new Uint8Array()), "");
 });
 
-test("Latin-1, UTF-32, truncated UTF-16 and binary data are refused", () => {
-  for (const hex of ["613a20e90a", "fffe000061000000", "fffe610062", "1f8b0800", "7f454c460200"]) {
+test("Latin-1, UTF-32, truncated or unmarked UTF-16 and binary data are refused", () => {
+  for (const hex of ["613a20e90a", "fffe000061000000", "fffe610062", "6100", "0061", "1f8b0800", "7f454c460200"]) {
     assert.equal(decode(Buffer.from(hex, "hex")), undefined, hex);
   }
 });

@@ -21,13 +21,13 @@ export function tooLarge(fileName: string): string {
   return `${fileName} is larger than 4 MiB, the limit for a stack file.`;
 }
 
-/** Without a byte order mark, the zero byte of an ASCII character shows UTF-16 (YAML 1.2, section 5.2). */
+/** The encoding that a byte order mark names. A file without one is UTF-8. */
 function encodingOf([first, second]: Uint8Array): string {
-  if ((first === 0xfe && second === 0xff) || first === 0) return "utf-16be";
-  return (first === 0xff && second === 0xfe) || second === 0 ? "utf-16le" : "utf-8";
+  if (first === 0xfe && second === 0xff) return "utf-16be";
+  return first === 0xff && second === 0xfe ? "utf-16le" : "utf-8";
 }
 
-/** The text of an uploaded file with LF line ends, or nothing if it is neither UTF-8 nor UTF-16 text. */
+/** The text of an uploaded file with LF line ends, or nothing if it is neither UTF-8 nor UTF-16 with a mark. */
 export function decode(bytes: Uint8Array): string | undefined {
   try {
     const text = new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes);

@@ -13,7 +13,8 @@ async function read(file: File): Promise<{ text: string } | { fault: string }> {
   const bytes = await file.arrayBuffer().catch(() => undefined);
   if (!bytes) return { fault: `The browser cannot read ${file.name}.` };
   const text = decode(new Uint8Array(bytes));
-  return text === undefined ? { fault: `${file.name} is not text in UTF-8 or UTF-16. Save it as UTF-8.` } : { text };
+  if (text !== undefined) return { text };
+  return { fault: `${file.name} is not text in UTF-8 or UTF-16 with a byte order mark. Save it as UTF-8.` };
 }
 
 interface Props {
