@@ -18,7 +18,6 @@ struct Pattern {
 impl Ignore {
     /// Parses a file's text. The error names the pattern.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let text = text.trim_start_matches('\u{feff}');
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         let lines = lines.map(str::trim).filter(|line| !line.is_empty());
         let pattern =

@@ -88,10 +88,14 @@ pub enum InvalidStore {
 impl BackupStore {
     /// Reads a file. Each value is the one that a shell gets, so plain restic can use the same file.
     pub fn parse(bytes: &[u8]) -> Result<Self, InvalidStore> {
-        let text = str::from_utf8(bytes).ok().filter(|it| !it.contains('\0'));
-        let text = text.ok_or(InvalidStore::NotText)?;
+        // The file is a secret, so it arrives as it was saved. A shell reads no UTF-16.
+        let (text, is_malformed) = encoding_rs::UTF_8.decode_with_bom_removal(bytes);
+        if is_malformed || text.contains('\0') {
+            return Err(InvalidStore::NotText);
+        }
+
         let mut variables = BTreeMap::new();
-        for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        for (number, line) in (1..).zip(text.lines()) {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;

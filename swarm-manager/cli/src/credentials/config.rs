@@ -23,7 +23,7 @@ pub(crate) struct Config(Object);
 
 impl Config {
     pub(super) fn parse(text: &str) -> io::Result<Self> {
-        let text = text.trim_start_matches('\u{feff}').trim();
+        let text = text.trim();
         if text.is_empty() {
             return Ok(Self::default());
         }

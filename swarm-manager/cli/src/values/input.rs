@@ -43,35 +43,22 @@ pub(crate) fn reason(error: &io::Error) -> String {
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
-/// Decodes UTF-8 or UTF-16, with or without a byte order mark. Lines end with `\n` in the result.
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Lines end with `\n` in the result.
 pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        // A byte that is left over becomes an unpaired surrogate.
-        let pairs = bytes.chunks(2).map(<[u8; 2]>::try_from);
-        let letters = char::decode_utf16(pairs.map(|pair| pair.map_or(0xd800, unit)));
-        letters.map(|letter| letter.unwrap_or('\0')).collect()
-    };
-    // NUL stands for what cannot be decoded: no text has it.
-    let text: String = match bytes {
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(u16::from_be_bytes),
-        _ => match bytes.utf8_chunks().next() {
-            Some(chunk) if chunk.invalid().is_empty() => chunk.valid().to_owned(),
-            Some(chunk) => format!("{}\0", chunk.valid()),
-            None => String::new(),
-        },
-    };
-    let text = text.trim_start_matches('\u{feff}');
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    match text.split_once('\0') {
-        None => Ok(text),
-        Some((before, _)) => {
-            let line = before.matches('\n').count() + 1;
-            Err(format!(
-                "{name}:{line}: the line is not UTF-8 or UTF-16 text: save the file as UTF-8"
-            ))
-        }
-    }
+
+    // No text has NUL, but UTF-16 without a mark is full of it, and can be valid UTF-8.
+    let is_fault =
+        |letter| letter == '\0' || (is_malformed && letter == char::REPLACEMENT_CHARACTER);
+    let Some((before, _)) = text.split_once(is_fault) else {
+        return Ok(text);
+    };
+
+    let line = before.matches('\n').count() + 1;
+    Err(format!(
+        "{name}:{line}: the line is neither UTF-8 nor UTF-16 with a byte order mark: save the file as UTF-8"
+    ))
 }
 
 /// Removes `.` and `..` from an absolute path, without looking at the disk.
@@ -91,23 +78,42 @@ pub(crate) fn clean(path: &Path) -> PathBuf {
 mod tests {
     use super::*;
 
+    /// The text in UTF-16, in both byte orders.
+    fn utf16(text: &str) -> [Vec<u8>; 2] {
+        [u16::to_le_bytes, u16::to_be_bytes]
+            .map(|bytes| text.encode_utf16().flat_map(bytes).collect())
+    }
+
+    fn refusal(line: usize) -> Result<String, String> {
+        Err(format!(
+            "f:{line}: the line is neither UTF-8 nor UTF-16 with a byte order mark: save the file as UTF-8"
+        ))
+    }
+
     #[test]
     fn text_is_read_in_the_encodings_of_editors() {
-        for written in ["a: é\r\nb😀\r\n", "\u{feff}a: é\nb😀\n", "a: é\rb😀\r"] {
-            let utf16 =
-                |bytes: fn(u16) -> [u8; 2]| written.encode_utf16().flat_map(bytes).collect();
-            let encoded: [Vec<u8>; 3] = [
-                written.into(),
-                utf16(u16::to_le_bytes),
-                utf16(u16::to_be_bytes),
-            ];
-            for bytes in encoded {
-                assert_eq!(decode("f", &bytes).unwrap(), "a: é\nb😀\n", "{bytes:?}");
+        for end in ["\n", "\r\n", "\r"] {
+            let plain = format!("a: é{end}b😀\u{fffd}{end}");
+            let marked = format!("\u{feff}{plain}");
+            let [little, big] = utf16(&marked);
+
+            for bytes in [plain.into_bytes(), marked.into_bytes(), little, big] {
+                let text = decode("f", &bytes).unwrap();
+                assert_eq!(text, "a: é\nb😀\u{fffd}\n", "{bytes:?}");
             }
         }
-        for bytes in [&b"ab\nGr\xfc\xdfe"[..], b"ab\nc\0d", b"\xff\xfe\n\0a"] {
-            let error = "f:2: the line is not UTF-8 or UTF-16 text: save the file as UTF-8";
-            assert_eq!(decode("f", bytes).unwrap_err(), error);
+    }
+
+    #[test]
+    fn other_encodings_are_refused_with_their_line() {
+        for unmarked in [utf16("a: 1\r\n"), utf16("é: 1\r\n")].concat() {
+            assert_eq!(decode("f", &unmarked), refusal(1), "{unmarked:?}");
+        }
+
+        let latin_1 = &b"ab\r\nGr\xfc\xdfe"[..];
+        let truncated = b"\xff\xfe\n\0a";
+        for bytes in [latin_1, truncated, b"ab\nc\0d"] {
+            assert_eq!(decode("f", bytes), refusal(2), "{bytes:?}");
         }
     }
 

@@ -152,7 +152,8 @@ fn new_key() -> Result<SecretKey, CliError> {
 fn key_in(path: &str) -> Result<SecretKey, CliError> {
     let file = File::open(path).map_err(of_file(path))?;
     let bytes = input::limited(path, file, MAX_TEXT).map_err(CliError::refused)?;
-    parse_key(&input::decode(path, &bytes).unwrap_or_default(), path)
+    let text = input::decode(path, &bytes).map_err(CliError::refused)?;
+    parse_key(&text, path)
 }
 
 fn parse_key(text: &str, source: &str) -> Result<SecretKey, CliError> {
