@@ -1,11 +1,11 @@
-//! Tar archives of local files, for `cp` and for build contexts.
+//! Tar archives: of local files for `cp` and for build contexts, and of files in memory.
 
 mod pack;
 #[cfg(test)]
 mod tests;
 mod unpack;
 
-pub(crate) use pack::{Owners, Packer};
+pub(crate) use pack::{Owners, Packer, append_file};
 pub(crate) use unpack::Unpacker;
 
 use std::io;

@@ -72,13 +72,7 @@ impl<W: Write> Packer<W> {
 
     /// Adds a file that is not on the disk.
     pub(crate) fn add_bytes(&mut self, name: &str, content: &[u8]) -> io::Result<()> {
-        let mut header = Header::new_gnu();
-        header.set_entry_type(EntryType::Regular);
-        header.set_mode(0o600);
-        header.set_uid(0);
-        header.set_gid(0);
-        header.set_size(content.len() as u64);
-        self.builder.append_data(&mut header, name, content)
+        append_file(&mut self.builder, name, content, 0)
     }
 
     /// Ends the archive, and returns the size of the files in it.
@@ -143,4 +137,22 @@ impl<W: Write> Packer<W> {
         self.content_bytes += found.len();
         Ok(())
     }
+}
+
+/// Appends a regular file that is not on the disk. Only its owner can read it once it is unpacked.
+pub(crate) fn append_file(
+    archive: &mut Builder<impl Write>,
+    name: &str,
+    content: &[u8],
+    unix_seconds: u64,
+) -> io::Result<()> {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(EntryType::Regular);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(unix_seconds);
+    header.set_size(content.len() as u64);
+
+    archive.append_data(&mut header, name, content)
 }

@@ -4,6 +4,7 @@
 use std::io::{self, Read};
 
 use super::{Context, Files, META_FILE};
+use crate::archive::append_file;
 use crate::values::input::{self, MIB};
 
 /// Docker's limit.
@@ -23,20 +24,14 @@ pub(crate) fn read(name: &str, source: impl Read) -> Result<Context, String> {
 
 /// Only the owner can read the members when they are unpacked.
 pub(crate) fn write(name: &str, context: &Context) -> io::Result<Vec<u8>> {
-    let mut archive = tar::Builder::new(Vec::new());
-    let mut append = |path: &str, content: &[u8]| {
-        let mut header = tar::Header::new_ustar();
-        header.set_entry_type(tar::EntryType::Regular);
-        header.set_size(content.len() as u64);
-        header.set_mode(0o600);
-        archive.append_data(&mut header, path, content)
-    };
     let mut meta = context.meta.clone();
     meta["Name"] = name.into();
-    append(META_FILE, meta.to_string().as_bytes())?;
+
+    let mut archive = tar::Builder::new(Vec::new());
+    append_file(&mut archive, META_FILE, meta.to_string().as_bytes(), 0)?;
     for (endpoint, files) in &context.files {
         for (name, content) in files {
-            append(&format!("tls/{endpoint}/{name}"), content)?;
+            append_file(&mut archive, &format!("tls/{endpoint}/{name}"), content, 0)?;
         }
     }
     archive.into_inner()

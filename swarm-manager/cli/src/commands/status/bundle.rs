@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use crate::BINARY;
 use crate::app::App;
+use crate::archive::append_file;
 use crate::client::Client;
 use crate::commands::files::{self, STANDARD, of_file};
 use crate::error::{CliError, Outcome};
@@ -84,11 +85,8 @@ async fn of_earlier_release(client: &Client) -> DiagnosticBundle {
 fn pack(bundle: &DiagnosticBundle, unix_seconds: u64) -> io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, text) in &bundle.files {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(text.len() as u64);
-        header.set_mode(0o600);
-        header.set_mtime(unix_seconds);
-        archive.append_data(&mut header, format!("{ROOT}/{name}"), text.as_bytes())?;
+        let path = format!("{ROOT}/{name}");
+        append_file(&mut archive, &path, text.as_bytes(), unix_seconds)?;
     }
     archive.into_inner()?.finish()
 }
