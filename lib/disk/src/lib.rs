@@ -4,6 +4,8 @@
 //! the new name with no content, so a file that must last is synced before the rename, and its
 //! directory after it.
 
+mod tar_header;
+
 use std::{
     fmt::Display,
     fs::{self, File, Permissions},
@@ -12,6 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub use tar_header::tar_header;
 use tracing::warn;
 
 /// What a written file has to survive.

@@ -6,8 +6,8 @@ use std::io::{self, Read as _, Write};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use nix::sys::stat::{major, minor};
 use swarm_api::dockerignore::Ignore;
+use swarm_disk::tar_header;
 use tar::{Builder, EntryType, Header};
 
 use super::{CAPABILITY, CAPABILITY_RECORD, about};
@@ -82,10 +82,7 @@ impl<W: Write> Packer<W> {
     }
 
     fn add(&mut self, path: &Path, name: &Path, found: &Metadata) -> io::Result<()> {
-        let mut header = Header::new_gnu();
-        header.set_metadata(found);
-        header.set_mode(found.mode() & 0o7777);
-        header.set_mtime(u64::try_from(found.mtime()).unwrap_or_default());
+        let mut header = tar_header(found)?;
         if self.owners == Owners::Root {
             header.set_uid(0);
             header.set_gid(0);
@@ -100,9 +97,6 @@ impl<W: Write> Packer<W> {
             // Tar has no type for it.
             Ok(())
         } else {
-            let number = |number| u32::try_from(number).map_err(io::Error::other);
-            header.set_device_major(number(major(found.rdev()))?)?;
-            header.set_device_minor(number(minor(found.rdev()))?)?;
             self.builder.append_data(&mut header, name, io::empty())
         }
     }
@@ -125,10 +119,10 @@ impl<W: Write> Packer<W> {
             let first = first.or_insert_with(|| name.to_owned());
             if first != name {
                 header.set_entry_type(EntryType::Link);
-                header.set_size(0);
                 return self.builder.append_link(&mut header, name, first);
             }
         }
+        header.set_size(found.len());
         let mut content = File::open(path)?.take(found.len());
         self.builder.append_data(&mut header, name, &mut content)?;
         if content.limit() > 0 {
