@@ -1,15 +1,16 @@
 //! Writes a tar archive of a directory tree that may change meanwhile.
 
 use std::collections::BTreeMap;
-use std::fs::{self, Metadata, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _, Write};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
-use rustix::fs::{fgetxattr, major, minor};
+use rustix::fs::fgetxattr;
+use swarm_disk::tar_header;
 use swarm_executor_base::sys::mounts::is_mount_root;
-use tar::{Builder, EntryType, Header};
+use tar::{Builder, EntryType};
 
 use super::attributes::XATTR_PREFIX;
 
@@ -63,7 +64,8 @@ impl<W: Write> Packer<W> {
         let metadata = fs::symlink_metadata(path)?;
         let is_emptied = RUNTIME_PATHS.iter().any(|own| path == Path::new(own))
             || (self.mounts == Mounts::Empty && is_mount_root(path)?);
-        let (kind, mut header) = (metadata.file_type(), header(&metadata)?);
+        let kind = metadata.file_type();
+        let mut header = tar_header(&metadata)?;
         if kind.is_symlink() {
             self.archive
                 .append_link(&mut header, name, fs::read_link(path)?)?;
@@ -92,7 +94,7 @@ impl<W: Write> Packer<W> {
             .custom_flags(flags.bits())
             .open(path)?;
         let metadata = file.metadata()?;
-        let mut header = header(&metadata)?;
+        let mut header = tar_header(&metadata)?;
         // Also for a hard link, whose change of owner clears it. The longest format has 24 bytes.
         let mut value = [0; 24];
         if let Ok(length) = fgetxattr(&file, CAPABILITY, &mut value) {
@@ -115,18 +117,6 @@ impl<W: Write> Packer<W> {
         let content = file.chain(io::repeat(0)).take(metadata.len());
         self.archive.append_data(&mut header, name, content)
     }
-}
-
-/// Of an entry without content.
-fn header(metadata: &Metadata) -> io::Result<Header> {
-    let mut header = Header::new_gnu();
-    header.set_metadata(metadata);
-    header.set_mode(metadata.mode() & 0o7777);
-    header.set_mtime(metadata.mtime().try_into().unwrap_or(0));
-    header.set_size(0);
-    header.set_device_major(major(metadata.rdev()))?;
-    header.set_device_minor(minor(metadata.rdev()))?;
-    Ok(header)
 }
 
 fn children(path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
