@@ -5,27 +5,29 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::Response;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
-use tokio::sync::mpsc;
+use tokio::sync::oneshot;
+use tokio_util::io::{ReaderStream, SyncIoBridge};
 
 use super::{decode, http};
 use crate::error::{CliError, Outcome};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// How far a thread may be ahead of the connection.
-const QUEUED_CHUNKS: usize = 4;
+const QUEUED_BYTES: usize = 4 * CHUNK_BYTES;
 
 /// The bytes of a blocking source. It has a thread of its own, outside the runtime, whose shutdown
 /// would wait for a read from a terminal.
-#[derive(Debug)]
-pub(crate) struct Chunks(mpsc::Receiver<io::Result<Bytes>>);
+#[derive(derive_more::Debug)]
+pub(crate) struct Chunks(#[debug(skip)] BoxStream<'static, io::Result<Bytes>>);
 
 impl Chunks {
-    /// Each read becomes a chunk at once.
+    /// Passes on the bytes of each read at once.
     pub(crate) fn read(mut source: impl Read + Send + 'static) -> Self {
         Self::write(move |out| {
             let mut buffer = vec![0; CHUNK_BYTES];
@@ -45,15 +47,27 @@ impl Chunks {
     pub(crate) fn write(
         produce: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
     ) -> Self {
-        let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
+        let (writer, reader) = tokio::io::duplex(QUEUED_BYTES);
+        let mut out = BufWriter::with_capacity(CHUNK_BYTES, SyncIoBridge::new(writer));
+        let (sender, outcome) = oneshot::channel();
+
         std::thread::spawn(move || {
-            let mut out = BufWriter::with_capacity(CHUNK_BYTES, Queue(&sender));
-            if let Err(error) = produce(&mut out).and_then(|()| out.flush()) {
-                // Without a receiver the command has ended.
-                drop(sender.blocking_send(Err(error)));
-            }
+            let written = produce(&mut out).and_then(|()| out.flush());
+            // After an error the buffer may hold the end of an archive, which must not look whole.
+            drop(out.into_parts());
+            // Without a receiver the command has ended.
+            drop(sender.send(written));
         });
-        Self(receiver)
+
+        let failure = stream::once(outcome).filter_map(async |outcome| {
+            let written = outcome.unwrap_or_else(|panicked| Err(io::Error::other(panicked)));
+            written.err().map(Err)
+        });
+        Self(
+            ReaderStream::with_capacity(reader, CHUNK_BYTES)
+                .chain(failure)
+                .boxed(),
+        )
     }
 }
 
@@ -61,21 +75,7 @@ impl Stream for Chunks {
     type Item = io::Result<Bytes>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(context)
-    }
-}
-
-struct Queue<'a>(&'a mpsc::Sender<io::Result<Bytes>>);
-
-impl Write for Queue<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
-        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        self.0.poll_next_unpin(context)
     }
 }
 
@@ -132,4 +132,38 @@ pub(crate) async fn each_line<T: DeserializeOwned>(
         take(value)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::TryStreamExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_source_that_is_longer_than_the_queue_arrives_whole() {
+        let bytes: Vec<u8> = (0..=250).cycle().take(3 * QUEUED_BYTES + 1).collect();
+
+        let chunks = Chunks::read(io::Cursor::new(bytes.clone()));
+        let chunks: Vec<Bytes> = chunks.try_collect().await.unwrap();
+
+        assert_eq!(chunks.concat(), bytes);
+    }
+
+    #[tokio::test]
+    async fn an_error_is_the_last_item_and_what_was_not_flushed_is_not_sent() {
+        let chunks = Chunks::write(|out| {
+            out.write_all(b"entry")?;
+            out.flush()?;
+            out.write_all(b"end of the archive")?;
+            Err(io::Error::other("the file shrank"))
+        });
+
+        let items: Vec<_> = chunks.map_err(|error| error.to_string()).collect().await;
+
+        assert_eq!(
+            items,
+            [Ok(Bytes::from("entry")), Err("the file shrank".to_owned())]
+        );
+    }
 }
