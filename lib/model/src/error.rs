@@ -77,11 +77,15 @@ pub enum Reason {
     OtherCluster,
     /// Another machine runs with the identity of this node.
     DuplicateNode,
+    /// Another service, or the swarm itself, has a port that the service would publish.
+    PortInUse,
+    /// The update would change the service's mode.
+    ModeChange,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::NoLeader,
         Self::LeaderMoved,
         Self::NotMember,
@@ -91,6 +95,8 @@ impl Reason {
         Self::CannotListen,
         Self::OtherCluster,
         Self::DuplicateNode,
+        Self::PortInUse,
+        Self::ModeChange,
     ];
 
     /// The name of the reason in messages.
@@ -105,6 +111,8 @@ impl Reason {
             Self::CannotListen => "cannot-listen",
             Self::OtherCluster => "other-cluster",
             Self::DuplicateNode => "duplicate-node",
+            Self::PortInUse => "port-in-use",
+            Self::ModeChange => "mode-change",
         }
     }
 }

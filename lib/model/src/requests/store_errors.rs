@@ -46,10 +46,10 @@ impl From<Conflict> for ControlError {
                 holder,
                 name,
                 mode,
-            } => (
-                Code::InvalidArgument,
-                port_taken(port, &holder, &name, mode),
-            ),
+            } => {
+                let text = port_taken(port, &holder, &name, mode);
+                return Self::new(Code::InvalidArgument, text).because(Reason::PortInUse);
+            }
             Conflict::SecondIngress(id) => {
                 let text = format!("ingress network ({id}) is already present");
                 return Self::new(Code::AlreadyExists, text).because(Reason::IngressPresent);

@@ -6,7 +6,7 @@ use core::mem::discriminant;
 
 use swarm_model::{
     devices::HostAccess,
-    error::{Code, ControlError},
+    error::{Code, ControlError, Reason},
     feature_level,
     id::{Random, ServiceId},
     labels::{self, node_wait, policy, sleep, traffic},
@@ -139,10 +139,10 @@ fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError
         ));
     }
     if discriminant(&old.mode) != discriminant(&new.mode) {
-        return Err(ControlError::new(
-            Code::Unimplemented,
-            "service mode change is not allowed",
-        ));
+        return Err(
+            ControlError::new(Code::Unimplemented, "service mode change is not allowed")
+                .because(Reason::ModeChange),
+        );
     }
     Ok(())
 }

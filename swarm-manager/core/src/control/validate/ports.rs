@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeSet, format, string::String};
 
 use swarm_model::{
-    error::{Code, ControlError},
+    error::{Code, ControlError, Reason},
     id::ServiceId,
     labels::traffic::Rules,
     store::{Conflict, Store},
@@ -71,7 +71,8 @@ fn check_own_ports(store: &Store, ports: &[PortConfig]) -> Result<(), ControlErr
             Protocol::Udp if is_data_path(port) => "the swarm's data path",
             Protocol::Tcp | Protocol::Udp | Protocol::Sctp => continue,
         };
-        return refuse(format!("port '{port}' is already in use by {user}"));
+        let text = format!("port '{port}' is already in use by {user}");
+        return Err(ControlError::new(Code::InvalidArgument, text).because(Reason::PortInUse));
     }
     Ok(())
 }
