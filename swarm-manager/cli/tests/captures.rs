@@ -11,6 +11,7 @@
 
 mod requests;
 mod server;
+mod stack_plans;
 
 use std::io::Write;
 use std::sync::{Arc, Mutex};
@@ -22,7 +23,7 @@ use swarm_api::json::is_empty;
 use swarm_manager_cli::{Clock, Environment, Terminal, run_with};
 use tokio::net::UnixListener;
 
-use server::{Mismatches, Server, captures, exchanges, serve};
+use server::{Exchange, Mismatches, Server, captures, exchanges, serve};
 
 /// A writer whose bytes the test can read.
 #[derive(Clone, Default)]
@@ -61,7 +62,10 @@ fn run(name: &str, words: &[&str]) -> Ran {
 
 /// Runs a command so many milliseconds into the second of the recorded responses.
 fn run_at(name: &str, words: &[&str], millis: i64) -> Ran {
-    let recorded: Vec<_> = name.split('+').flat_map(exchanges).collect();
+    run_against(name.split('+').flat_map(exchanges).collect(), words, millis)
+}
+
+fn run_against(recorded: Vec<Exchange>, words: &[&str], millis: i64) -> Ran {
     let date = recorded
         .iter()
         .filter_map(|e| e.headers.get("date"))

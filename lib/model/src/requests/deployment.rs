@@ -5,6 +5,7 @@ use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    error::{Code, ControlError},
     id::NetworkId,
     types::{FileKind, FileSpec, NetworkSpec, ServiceSpec},
 };
@@ -192,4 +193,26 @@ pub struct PlanRefusal {
     pub name: String,
     /// The error that the request would get.
     pub message: String,
+    /// The part of a service that causes the error. A leader of 0.6.0 names none.
+    pub field: Option<RefusedField>,
+}
+
+/// The part of a service's specification that a [`PlanRefusal`] is about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RefusedField {
+    /// A published port is in use.
+    #[default]
+    Ports,
+    /// The mode is not the one that the service has.
+    Mode,
+}
+
+/// Returns the refusal of other content for a secret or config that the stack does not own.
+pub fn foreign_file(kind: FileKind, name: &str) -> ControlError {
+    let kind = kind.name();
+    let text = format!(
+        "{kind} {name} exists outside this stack with other content: declare it as external, or give it another name"
+    );
+    ControlError::new(Code::AlreadyExists, text)
 }

@@ -62,7 +62,7 @@ pub(crate) fn exchanges(name: &str) -> Vec<Exchange> {
     recorded.iter().map(exchange).collect()
 }
 
-fn exchange(recorded: &Value) -> Exchange {
+pub(crate) fn exchange(recorded: &Value) -> Exchange {
     let headers = recorded["response_headers"].as_object().unwrap();
     let recorded_body = &recorded["response_body"];
     let is_init = recorded["request"]

@@ -1,14 +1,14 @@
 //! The plan of a deployment. Its requests are made with the functions of [`control`], in the order of
 //! `stack deploy`.
 
-use alloc::{borrow::ToOwned as _, format, string::String, vec::Vec};
+use alloc::{borrow::ToOwned as _, string::String, vec::Vec};
 
 use swarm_model::{
-    error::{Code, ControlError},
+    error::{ControlError, Reason},
     id::{Random, ServiceId},
     requests::{
         DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, Omission,
-        PlanAction, PlanKind, PlanRefusal, PlanStep, find_service,
+        PlanAction, PlanKind, PlanRefusal, PlanStep, RefusedField, find_service, foreign_file,
     },
     store::{Change, Draft, Object, Store, Transaction},
     time::Timestamp,
@@ -96,7 +96,16 @@ fn refused(kind: PlanKind, name: &str) -> impl FnOnce(ControlError) -> PlanRefus
     move |error| PlanRefusal {
         kind,
         name: name.to_owned(),
+        field: refused_field(error.reason),
         message: error.message,
+    }
+}
+
+const fn refused_field(reason: Option<Reason>) -> Option<RefusedField> {
+    match reason {
+        Some(Reason::PortInUse) => Some(RefusedField::Ports),
+        Some(Reason::ModeChange) => Some(RefusedField::Mode),
+        Some(_) | None => None,
     }
 }
 
@@ -295,11 +304,7 @@ impl<'a> Planner<'a> {
         let labels = &known.spec.annotations.labels;
         step.new_content = !spec.has_content_of(&known.spec);
         if step.new_content && labels.get(STACK_LABEL) != wanted.labels.get(STACK_LABEL) {
-            let (kind, name) = (kind.name(), &wanted.name);
-            let text = format!(
-                "{kind} {name} exists outside this stack with other content: declare it as external, or give it another name"
-            );
-            return Err(ControlError::new(Code::AlreadyExists, text));
+            return Err(foreign_file(kind, &wanted.name));
         }
         (step.action, step.summary) = match (step.new_content, *labels == wanted.labels) {
             (true, _) => (PlanAction::Update, "new content".into()),

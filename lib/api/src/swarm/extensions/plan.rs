@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use swarm_model::requests::{PlanAction, PlanKind, PlanRefusal, PlanStep};
+pub use swarm_model::requests::{PlanAction, PlanKind, PlanRefusal, PlanStep, RefusedField};
 
 /// `POST`: takes a [`PlanRequest`], and returns a [`Plan`]. It is no parameter of the routes that
 /// deploy, because an older server would ignore that.

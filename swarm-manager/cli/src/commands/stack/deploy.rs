@@ -206,7 +206,8 @@ async fn apply(
         files::deploy(app, *kind, &file.spec, swarm).await?;
     }
     identify(app, &mut plan.services).await?;
-    let (holders, mut ids) = (Holders::of(swarm.services.values()), Vec::new());
+    let holders = swarm.holders(&plan);
+    let mut ids = Vec::new();
     for (Planned { spec, .. }, auth) in plan.services.into_iter().zip(auths) {
         wait_for_ports(app, &spec, &holders).await?;
         let after = spec.labels.get(start::AFTER).cloned();

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use swarm_api::swarm::extensions::plan::{
-    self as api, PlanKind, PlanRefusal, PlanRequest, PlanService, PlanStep,
+    self as api, PlanKind, PlanRefusal, PlanRequest, PlanService, PlanStep, RefusedField,
 };
 use swarm_api::swarm::service::Service;
 use swarm_model::types::FileKind;
@@ -114,30 +114,58 @@ impl DryRun<'_> {
         }
     }
 
-    /// Fails with the file and line of the object that is refused.
+    /// Fails with the file and line of what is refused.
     fn refuse(&self, plan: &Plan, refusal: Option<&PlanRefusal>) -> Outcome {
-        let Some(PlanRefusal {
-            kind,
-            name,
-            message,
-        }) = refusal
-        else {
+        let Some(refusal) = refusal else {
             return Ok(());
         };
-        let services = (plan.services.iter()).map(|it| (PlanKind::Service, &it.spec.name, &it.key));
-        let networks = (plan.networks.iter()).map(|it| (PlanKind::Network, &it.spec.name, &it.key));
-        let files = (plan.files.iter()).map(|(kind, it)| ((*kind).into(), &it.spec.name, &it.key));
-        let mut all = services.chain(networks).chain(files);
-        let key = all
-            .find(|it| (it.0, it.1) == (*kind, name))
-            .map_or("", |it| it.2);
-        let text = reworded(message);
-        let field = if text.starts_with("port ") {
-            "ports"
-        } else {
-            ""
-        };
-        let path = [&format!("{}s", kind.name()), key, field];
+
+        let section = format!("{}s", refusal.kind.name());
+        let mut path = vec![section.as_str()];
+        path.extend(key_of(plan, refusal.kind, &refusal.name));
+
+        let mut text = reworded(&refusal.message);
+        match refusal.field {
+            Some(RefusedField::Ports) => {
+                path.push("ports");
+                self.end_before_identifier(&mut text);
+            }
+            Some(RefusedField::Mode) => {
+                path.extend(["deploy", "mode"]);
+                text = format!("{text}: remove the service {} first", refusal.name);
+            }
+            None => {}
+        }
+
         Err(CliError::refused(self.stack.refusal(&path, &text)))
     }
+
+    /// Ends a message after the name of the service that it mentions. The identifier that follows is
+    /// in no stack file.
+    fn end_before_identifier(&self, text: &mut String) {
+        let mut services = self.swarm.services.values();
+        if let Some(end) = services.find_map(|service| text.find(&format!(" ({})", service.id))) {
+            text.truncate(end);
+        }
+    }
+}
+
+/// Returns the key under which the stack's files have the object with this name in the swarm.
+fn key_of<'p>(plan: &'p Plan, kind: PlanKind, name: &str) -> Option<&'p str> {
+    let key = match kind {
+        PlanKind::Service => {
+            let mut services = plan.services.iter();
+            &services.find(|service| service.spec.name == name)?.key
+        }
+        PlanKind::Network => {
+            let mut networks = plan.networks.iter();
+            &networks.find(|network| network.spec.name == name)?.key
+        }
+        PlanKind::Secret | PlanKind::Config => {
+            let files = plan.files.iter().filter(|(own, _)| kind == (*own).into());
+            let mut files = files.map(|(_, file)| file);
+            &files.find(|file| file.spec.name == name)?.key
+        }
+    };
+    Some(key)
 }

@@ -2,6 +2,7 @@
 //! stack owns.
 
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
+use swarm_model::requests::foreign_file;
 use swarm_model::types::FileKind;
 
 use super::preflight::{Existing, belongs};
@@ -14,7 +15,7 @@ use crate::error::{CliError, Outcome};
 pub(super) struct Changed(pub(super) FileKind, pub(super) FileSpec);
 
 /// Finds what has other content, and refuses it unless it is the stack's own. This raises the version
-/// of each secret, so it is only for servers that compute no plan.
+/// of each secret, so it is only for a deployment without a plan.
 pub(super) async fn changed(
     app: &App,
     stack: &Stack,
@@ -30,11 +31,8 @@ pub(super) async fn changed(
             continue;
         }
         if !belongs(&known.spec.labels, stack) {
-            let (word, name) = (kind.name(), &spec.name);
-            let text = format!(
-                "{word} {name} exists outside this stack with other content: declare it as external, or give it another name"
-            );
-            let text = stack.refusal(&[&format!("{word}s"), key], &text);
+            let section = format!("{}s", kind.name());
+            let text = stack.refusal(&[&section, key], &foreign_file(*kind, &spec.name).message);
             return Err(CliError::refused(text));
         }
         changed.push(Changed(*kind, spec.clone()));
@@ -65,8 +63,7 @@ async fn differs(
     }
 }
 
-/// Makes the new versions. This is the first change of a deployment, because older managers refuse
-/// it.
+/// Makes the new versions. This is the first change of a deployment, because dockerd refuses it.
 pub(super) async fn replace(app: &mut App, changed: &[Changed]) -> Outcome {
     for Changed(kind, spec) in changed {
         app.say(format_args!("Updating {} {}", kind.name(), spec.name))?;

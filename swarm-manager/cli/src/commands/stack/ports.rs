@@ -1,4 +1,5 @@
-//! Conflicts between the ports of a stack and those that services publish now.
+//! The order in which a stack's services hand their ports to each other. The leader judges whether a
+//! port is free.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,53 +44,14 @@ impl<'a> Holders<'a> {
     }
 }
 
-/// Fails if a service asks for a port that the swarm has chosen for another one of the stack, which
-/// keeps it.
-pub(super) fn check_chosen(
-    stack: &Stack,
-    services: &[Planned<ServiceSpec>],
-    existing: &BTreeMap<String, Service>,
-) -> Result<(), String> {
-    let target = |port: &PortConfig| (port.target_port, port.protocol == "udp");
-    let mut kept = BTreeMap::new();
-    for Planned { spec, .. } in services {
-        let open = wanted(spec).iter().filter(|port| port.published_port == 0);
-        let open: BTreeSet<_> = open.map(target).collect();
-        let Some(known) = existing.get(&spec.name) else {
-            continue;
-        };
-        let fixed: BTreeSet<_> = wanted(&known.spec).iter().map(number).collect();
-        for port in &known.endpoint.ports {
-            let is_chosen = port.published_port != 0 && !fixed.contains(&number(port));
-            if is_chosen && open.contains(&target(port)) {
-                kept.insert(number(port), &spec.name);
-            }
-        }
-    }
-    for Planned { key, spec } in services {
-        for port in wanted(spec) {
-            if let Some(holder) = kept.get(&number(port)).filter(|name| ***name != spec.name) {
-                let text = in_use(port.published_port, holder);
-                return Err(stack.refusal(&["services", key, "ports"], &text));
-            }
-        }
-    }
-    Ok(())
-}
-
-fn in_use(port: u32, holder: &str) -> String {
-    format!("port '{port}' is already in use by service '{holder}'")
-}
-
 /// Puts each service after those that give up a port that it needs, and keeps it after those that it
-/// waits for. Fails if a port does not become free.
+/// waits for. Fails if there is no such order.
 pub(super) fn order(
     stack: &Stack,
     services: &mut Vec<Planned<ServiceSpec>>,
     holders: &Holders<'_>,
-    pruned: &[&Service],
 ) -> Result<(), String> {
-    let mut done: BTreeSet<String> = pruned.iter().map(|it| it.spec.name.clone()).collect();
+    let mut done = BTreeSet::new();
     let mut waiting = std::mem::take(services);
     while !waiting.is_empty() {
         let before = waiting.len();
@@ -104,7 +66,7 @@ pub(super) fn order(
             }
         }
         if waiting.len() == before {
-            return Err(conflict(stack, &waiting, holders, &done));
+            return Err(exchange(stack, &waiting, holders, &done));
         }
     }
     Ok(())
@@ -123,7 +85,8 @@ pub(super) fn port_conflict<'a>(
     })
 }
 
-fn conflict(
+/// Returns the refusal of services that wait for each other's ports.
+fn exchange(
     stack: &Stack,
     waiting: &[Planned<ServiceSpec>],
     holders: &Holders<'_>,
@@ -131,17 +94,14 @@ fn conflict(
 ) -> String {
     let conflicts = waiting.iter().filter_map(|service| {
         let (port, holder) = port_conflict(&service.spec, holders, done)?;
-        let is_exchange = waiting.iter().any(|other| other.spec.name == holder);
-        Some((is_exchange, &service.key, port, holder))
+        Some((&service.key, port, holder))
     });
-    let message = |(is_exchange, key, port, holder): (bool, &String, u32, &str)| {
-        let advice = if is_exchange {
-            ": services cannot exchange ports in one step, so deploy one of them without its port first"
-        } else {
-            ""
-        };
-        let text = in_use(port, holder) + advice;
+
+    let refusal = conflicts.min().map(|(key, port, holder)| {
+        let text = format!(
+            "port '{port}' is already in use by service '{holder}': services cannot exchange ports in one step, so deploy one of them without its port first"
+        );
         stack.refusal(&["services", key, "ports"], &text)
-    };
-    conflicts.min().map(message).unwrap_or_default()
+    });
+    refusal.unwrap_or_default()
 }

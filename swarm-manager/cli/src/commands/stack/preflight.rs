@@ -1,5 +1,5 @@
-//! The client's checks of `stack deploy` that depend on what the swarm has: the rules of stacks, which
-//! the managers do not know, and those that an older server could not check before the first change.
+//! The checks of `stack deploy` that the leader's plan lacks, because its requests do not say so: what
+//! is declared as external, and which services and networks are the stack's own.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use swarm_api::network::NetworkResource;
 use swarm_api::swarm::extensions::user::INFO_ROLE;
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
 use swarm_api::swarm::service::Service;
-use swarm_api::swarm::service_spec::{ServiceMode, ServiceSpec};
+use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_model::labels::start;
 use swarm_model::types::{FileKind, Labels, UserRole};
 
@@ -81,6 +81,12 @@ impl Existing {
         spec
     }
 
+    /// The ports that the services of a plan publish now. They may give them up to each other.
+    pub(super) fn holders(&self, plan: &Plan) -> Holders<'_> {
+        let names = plan.services.iter().map(|service| &service.spec.name);
+        Holders::of(names.filter_map(|name| self.services.get(name)))
+    }
+
     /// The services of a stack that its files do not have.
     pub(super) fn obsolete(&self, stack: &Stack, plan: &Plan) -> Vec<&Service> {
         let is_wanted = |name: &str| plan.services.iter().any(|it| it.spec.name == name);
@@ -107,12 +113,13 @@ pub(super) async fn check(
         .and_then(|()| external_files(stack, plan, swarm))
         .and_then(|()| services(stack, plan, swarm))
         .and_then(|()| pruned_dependencies(stack, plan, pruned))
-        .and_then(|()| ports::check_chosen(stack, &plan.services, &swarm.services))
         .map_err(CliError::refused)?;
-    let holders = Holders::of(swarm.services.values());
+
+    let holders = swarm.holders(plan);
     let awaits = |spec: &ServiceSpec, key: &str| stack.awaited(&spec.labels).contains(&key);
     super::shared_volumes::order(&mut plan.services, awaits);
-    ports::order(stack, &mut plan.services, &holders, pruned).map_err(CliError::refused)?;
+    ports::order(stack, &mut plan.services, &holders).map_err(CliError::refused)?;
+
     if swarm.is_release {
         return release::narrow(app, stack, plan, swarm, pruned).await;
     }
@@ -159,21 +166,11 @@ fn external_files(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), St
 }
 
 fn services(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
-    let kind = |mode: &ServiceMode| {
-        let jobs = [mode.replicated_job.is_some(), mode.global_job.is_some()];
-        (mode.global.is_some(), jobs)
-    };
     for Planned { key, spec } in &plan.services {
-        let (name, known) = (&spec.name, swarm.services.get(&spec.name));
-        let Some(known) = known else { continue };
-        if !belongs(&known.spec.labels, stack) {
-            let text = format!("service {name} already exists outside this stack");
+        let known = swarm.services.get(&spec.name);
+        if known.is_some_and(|known| !belongs(&known.spec.labels, stack)) {
+            let text = format!("service {} already exists outside this stack", spec.name);
             return Err(stack.refusal(&["services", key], &text));
-        }
-        if kind(&known.spec.mode) != kind(&spec.mode) {
-            let text =
-                format!("service mode change is not allowed: remove the service {name} first");
-            return Err(stack.refusal(&["services", key, "deploy", "mode"], &text));
         }
     }
     Ok(())

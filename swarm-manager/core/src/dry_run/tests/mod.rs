@@ -8,7 +8,9 @@ use core::time::Duration;
 
 use swarm_model::{
     labels::{cron, start},
-    requests::{DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork},
+    requests::{
+        DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, RefusedField,
+    },
     types::{
         FileKind, FileReference, STACK_LABEL, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
     },
@@ -419,4 +421,38 @@ fn a_plan_names_what_it_undoes_and_the_rollback_that_it_replaces() {
             "a rollback would no longer undo its last change"
         ]
     );
+}
+
+#[test]
+fn a_refusal_names_the_field_of_a_port_in_use_and_of_another_mode() {
+    let publishing = |name, published| {
+        let mut spec = service_spec(name, 1);
+        spec.endpoint = Some(publish(&[port(published, 80)]));
+        spec
+    };
+    let mut world = World::new();
+    world.create(publishing("fixed", 8080));
+    world.create(publishing("chosen", 0));
+
+    let mut global = service_spec("fixed", 1);
+    global.mode = ServiceMode::Global;
+    let mut without_image = service_spec("new", 1);
+    without_image.task.container.image.clear();
+
+    for (spec, field) in [
+        (publishing("new", 8080), Some(RefusedField::Ports)),
+        (publishing("new", 30000), Some(RefusedField::Ports)),
+        (publishing("new", 2377), Some(RefusedField::Ports)),
+        (global, Some(RefusedField::Mode)),
+        (without_image, None),
+    ] {
+        let deployment = Deployment {
+            checks_only: true,
+            ..of([publishing("chosen", 0), spec])
+        };
+        let refusal = plan_until(&world.cluster, &deployment, &|| false)
+            .refusal
+            .unwrap();
+        assert_eq!(refusal.field, field, "{refusal:?}");
+    }
 }
