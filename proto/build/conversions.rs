@@ -68,7 +68,7 @@ const ELSEWHERE: [(&str, &str); 19] = [
     ),
     (
         "swarm_model::requests",
-        "Deployment NewNetwork DeployedFile DeployedService DeploymentPlan PlanOmission=Omission PlanStep PlanKind PlanAction PlanRefusal ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem Findings ManagerFinding SwarmCounts",
+        "Deployment NewNetwork DeployedFile DeployedService DeploymentPlan PlanOmission=Omission PlanStep PlanKind PlanAction PlanRefusal RefusedField ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem Findings ManagerFinding SwarmCounts",
     ),
     (
         "crate::client",

@@ -21,7 +21,7 @@ pub use changes::{ClusterChange, Leftover, REJOIN_GRACE, TaskScope, TokenRotatio
 pub use clock_skew::{ClockMonitor, ClockSkew, check_clock};
 pub use deployment::{
     DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, Omission, PlanAction,
-    PlanKind, PlanRefusal, PlanStep,
+    PlanKind, PlanRefusal, PlanStep, RefusedField, foreign_file,
 };
 pub use etc_files::{check as check_etc_files, check_service as check_service_etc_files};
 pub use lookup::{find_file, find_network, find_network_among, find_node, find_service, find_task};

@@ -73,6 +73,7 @@ pub(crate) async fn plan(
                 kind,
                 name: name(body).to_owned(),
                 message: error.0.to_string(),
+                field: None,
             }),
             ..Plan::default()
         }),
