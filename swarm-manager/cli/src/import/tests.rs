@@ -310,27 +310,21 @@ fn what_cannot_be_carried_over_is_refused_by_name() {
 fn the_record_of_a_volume_overrules_the_labels_of_its_services() {
     use Verdict::{Conflict, Copy, Keep, SetAside, Unrecorded};
     for (phase, verdict, copies, text) in [
-        (Phase::Stopped, Some(Conflict), 1, "changed in both engines"),
-        (
-            Phase::Stopped,
-            Some(Keep),
-            1,
-            "this swarm's copy is current",
-        ),
-        (Phase::Stopped, Some(Unrecorded), 1, "data-replaced-N"),
-        (Phase::Stopped, None, 1, "upgrade it"),
-        (Phase::Moved, Some(Conflict), 0, ""),
-        (Phase::Moved, Some(Copy), 1, ""),
-        (Phase::Moved, Some(SetAside), 1, "data-replaced-N"),
+        (Phase::Stopped, Conflict, 1, "changed in both engines"),
+        (Phase::Stopped, Keep, 1, "this swarm's copy is current"),
+        (Phase::Stopped, Unrecorded, 1, "data-replaced-N"),
+        (Phase::Moved, Conflict, 0, ""),
+        (Phase::Moved, Copy, 1, ""),
+        (Phase::Moved, SetAside, 1, "data-replaced-N"),
     ] {
         let mut world = world();
         parked(&mut world, phase);
         world.hosts.truncate(1);
-        world.hosts[0].survey.volumes[0].to_own = verdict;
+        world.hosts[0].survey.volumes[0].to_own = Some(verdict);
         let plan = plan(&world, false);
         let said = [plan.refusals(), plan.notes.clone()].concat().join("\n");
         assert!(said.contains(text), "{said}");
-        let is_refused = copies == 1 && matches!(verdict, Some(Conflict) | None);
+        let is_refused = copies == 1 && verdict == Conflict;
         let outcome = (plan.groups[0].volumes.len(), plan.is_blocked());
         assert_eq!(outcome, (copies, is_refused), "{phase:?} {verdict:?}");
     }

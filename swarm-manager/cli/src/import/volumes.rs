@@ -109,8 +109,7 @@ impl Volumes {
             .iter()
             .filter_map(|it| Some((it, it.volume(name)?)));
         if to == Direction::BackWithoutData {
-            // An older agent has no record in which to note it.
-            let ours = copies.filter(|(_, it)| it.own_bytes.is_some() && it.to_own.is_some());
+            let ours = copies.filter(|(_, volume)| volume.own_bytes.is_some());
             let ours = ours.filter(|_| is_ours).map(|it| Transfer::on(it.0, name));
             return self.discarded.extend(ours);
         }
@@ -153,7 +152,9 @@ impl Volumes {
                 "this swarm's",
             )
         };
-        if !verdict.map_or(services_cross, |it| it.is_due(services_cross)) {
+        // Every agent sends a verdict. Without one, neither copy may replace the other.
+        let verdict = verdict.unwrap_or(Verdict::Conflict);
+        if !verdict.is_due(services_cross) {
             return;
         }
         let reason = obstacle(host, volume, verdict, undo);
@@ -168,20 +169,20 @@ impl Volumes {
             ));
         }
         let growth = match verdict {
-            Some(Verdict::SetAside | Verdict::Unrecorded) => {
+            Verdict::SetAside | Verdict::Unrecorded => {
                 note(format!(
                     "{whose} copy may have data of its own, and is kept as the volume {}N",
                     import::aside_prefix(name)
                 ));
                 bytes
             }
-            Some(Verdict::Keep) if volume.is_directory() => {
+            Verdict::Keep if volume.is_directory() => {
                 note(format!(
                     "{whose} copy is current, and stays unless the other one changes"
                 ));
                 0
             }
-            Some(Verdict::Keep | Verdict::Copy | Verdict::Conflict) | None => {
+            Verdict::Keep | Verdict::Copy | Verdict::Conflict => {
                 bytes.saturating_sub(to.unwrap_or_default())
             }
         };
@@ -255,12 +256,7 @@ fn plain_users<'a>(
     plain.filter(move |it| it.volumes.values().any(|name| name == volume))
 }
 
-fn obstacle(
-    host: &Host,
-    volume: &SurveyedVolume,
-    verdict: Option<Verdict>,
-    undo: bool,
-) -> Option<String> {
+fn obstacle(host: &Host, volume: &SurveyedVolume, verdict: Verdict, undo: bool) -> Option<String> {
     let node = &host.name;
     if volume.clashes {
         Some(format!(
@@ -271,7 +267,7 @@ fn obstacle(
             "Docker's container {} on {node} runs with it: stop that",
             user.name
         ))
-    } else if verdict == Some(Verdict::Conflict) {
+    } else if verdict == Verdict::Conflict {
         let stopped = plain_users(&host.survey.stopped_containers, &volume.name);
         let users = stopped.map(|it| format!(" (Docker's container {} has it, too)", it.name));
         let or = if undo {
@@ -282,10 +278,6 @@ fn obstacle(
         Some(format!(
             "it has changed in both engines on {node} since the last copy{}: save what you need of one copy and remove that volume{or}",
             users.collect::<String>()
-        ))
-    } else if verdict.is_none() && volume.docker_bytes.and(volume.own_bytes).is_some() {
-        Some(format!(
-            "the agent on {node} cannot tell which copy is current: upgrade it and the managers"
         ))
     } else {
         None

@@ -166,3 +166,13 @@ fn a_stack_that_is_too_large_for_a_plan_changes_nothing_of_another_stack() {
         )
     );
 }
+
+#[test]
+fn a_dry_run_deploys_nothing_on_dockerd() {
+    assert_eq!(
+        deploy(STACK, "--dry-run", &[]),
+        refused(
+            "--dry-run needs a server that computes plans, and dockerd does not. Nothing was changed"
+        )
+    );
+}

@@ -44,14 +44,9 @@ pub(super) async fn world(client: &Client) -> Result<(Client, World), CliError> 
     Ok((docker, world))
 }
 
-/// A leader of an earlier release has none.
 pub(super) async fn homes(client: &Client) -> Result<Vec<VolumeHome>, CliError> {
-    match client.get::<VolumeHomes>(volume_home::PATH, &[]).await {
-        Err(CliError::Daemon {
-            status: 404 | 501, ..
-        }) => Ok(Vec::new()),
-        found => Ok(found?.volumes),
-    }
+    let homes: VolumeHomes = client.get(volume_home::PATH, &[]).await?;
+    Ok(homes.volumes)
 }
 
 /// Says which of the two engines has failed.

@@ -38,8 +38,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     CliError::exit((!report.problems.is_empty()).into())
 }
 
-/// Warns if this node's overlay does not reach a few others. A test that cannot run, as under an
-/// older leader, says nothing about the network.
+/// Warns if this node's overlay does not reach a few others. A test that cannot run says nothing
+/// about the network.
 pub(in crate::commands) async fn after_join(app: &mut App) -> Outcome {
     let report = fetch(app, traffic::TEST_NODE).await;
     let NetworkTestReport { mut problems, .. } = report.unwrap_or_default();

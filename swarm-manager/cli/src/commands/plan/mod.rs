@@ -47,21 +47,10 @@ pub(super) fn format(matches: &Matches) -> Result<Option<Format>, CliError> {
     }
 }
 
-/// Whether Docker, an agent or a leader has replied that it computes no plans.
-pub(super) const fn is_unsupported(error: &CliError) -> bool {
-    matches!(
-        error,
-        CliError::Daemon {
-            status: 404 | 405 | 501,
-            ..
-        }
-    )
-}
-
 pub(super) async fn request(app: &App, request: &PlanRequest) -> Result<Plan, CliError> {
     match app.client.post(PATH, &[], request).await {
-        Err(error) if is_unsupported(&error) => Err(CliError::refused(
-            "--dry-run needs version 0.6.0 on this node and on the leader. Nothing was changed",
+        Err(error) if error.is_not_found() => Err(CliError::refused(
+            "--dry-run needs a server that computes plans, and dockerd does not. Nothing was changed",
         )),
         replied => replied,
     }

@@ -25,17 +25,16 @@ pub(super) struct DryRun<'a> {
 
 impl DryRun<'_> {
     /// Fails if a request would, and returns the secrets and configs with other content. The client
-    /// compares those itself for an older server, and for a stack that does not fit into one request.
+    /// compares those itself for dockerd, and for a stack that does not fit into one request.
     pub(super) async fn check(&self, app: &App, plan: &Plan) -> Result<Vec<Changed>, CliError> {
         let request = PlanRequest {
             checks_only: true,
             ..self.request(plan)
         };
         let found: api::Plan = match app.client.post(api::PATH, &[], &request).await {
-            Err(error)
-                if plan::is_unsupported(&error)
-                    || matches!(error, CliError::Daemon { status: 413, .. }) =>
-            {
+            Err(CliError::Daemon {
+                status: 404 | 413, ..
+            }) => {
                 return files::changed(app, self.stack, plan, self.swarm).await;
             }
             replied => replied?,

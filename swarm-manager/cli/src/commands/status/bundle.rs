@@ -7,15 +7,12 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http_body_util::Full;
-use serde_json::Value;
 use swarm_api::swarm::extensions::bundle::{DiagnosticBundle, PATH, TIME_LIMIT};
-use swarm_api::traffic;
 use tokio::time::timeout;
 
 use crate::BINARY;
 use crate::app::App;
 use crate::archive::append_file;
-use crate::client::Client;
 use crate::commands::files::{self, STANDARD, of_file};
 use crate::error::{CliError, Outcome};
 use crate::format::append;
@@ -33,7 +30,8 @@ pub(super) async fn write(app: &mut App, path: &str) -> Outcome {
     }
     let limit = TIME_LIMIT + TRANSFER_TIME;
     let late = |_| CliError::refused(format!("the agent has sent no bundle within {limit:?}"));
-    let mut bundle = timeout(limit, fetch(&app.client)).await.map_err(late)??;
+    let reply = timeout(limit, app.client.post(PATH, &[], &())).await;
+    let mut bundle: DiagnosticBundle = reply.map_err(late)??;
     let mut missing = String::new();
     for (name, reason) in &bundle.missing {
         append(&mut missing, format_args!("{name}: {reason}\n"));
@@ -53,33 +51,6 @@ pub(super) async fn write(app: &mut App, path: &str) -> Outcome {
     app.say(format_args!(
         "Bundle written to {path}. It has names and addresses: read it before you publish it."
     ))
-}
-
-async fn fetch(client: &Client) -> Result<DiagnosticBundle, CliError> {
-    match client.post(PATH, &[], &()).await {
-        Err(CliError::Daemon { status: 404, .. }) => Ok(of_earlier_release(client).await),
-        reply => reply,
-    }
-}
-
-/// An agent of 0.4.0 redacts nothing for an admin, so only replies without passwords are taken.
-async fn of_earlier_release(client: &Client) -> DiagnosticBundle {
-    let mut bundle = DiagnosticBundle::default();
-    let replies: [(&str, Result<Value, CliError>); 3] = [
-        ("version.json", client.get("/version", &[]).await),
-        ("drops.json", client.get(traffic::DROPS, &[]).await),
-        ("verify.json", client.post(traffic::VERIFY, &[], &()).await),
-    ];
-    for (name, reply) in replies {
-        match reply {
-            Ok(reply) => bundle.files.insert(name.to_owned(), format!("{reply:#}\n")),
-            Err(error) => bundle.missing.insert(name.to_owned(), error.to_string()),
-        };
-    }
-    let lacking = "problems, events, checks and logs".to_owned();
-    let reason = "this node's agent is too old: use a manager that has version 0.5.0".to_owned();
-    bundle.missing.insert(lacking, reason);
-    bundle
 }
 
 fn pack(bundle: &DiagnosticBundle, unix_seconds: u64) -> io::Result<Vec<u8>> {

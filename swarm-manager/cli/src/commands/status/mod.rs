@@ -64,11 +64,6 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
                 is_well = status.problems.is_empty() && status.warning.is_none();
                 printed(&status, format, app.now())?
             }
-            Err(error) if error.is_not_found() => {
-                return Err(CliError::refused(
-                    "the agent has no status: that needs version 0.5.0",
-                ));
-            }
             // A watch outlasts a restart of the agent.
             Err(error) if !is_first => {
                 app.warn(error)?;

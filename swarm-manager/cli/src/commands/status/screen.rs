@@ -70,9 +70,7 @@ fn counts(it: &StatusCounts) -> [String; 3] {
     let jobs = (it.jobs > 0).then(|| format!("; {}", plural(it.jobs, "job")));
     let paths = match (it.probing_nodes, it.faulty_paths) {
         _ if it.ready_nodes < 2 => "no other node to probe".to_owned(),
-        (0 | 1, _) => {
-            "not probed, which needs the ingress network and two nodes of 0.5.0 or later".to_owned()
-        }
+        (0 | 1, _) => "not probed, which needs the ingress network".to_owned(),
         (nodes, 0) => format!("probes between {nodes} nodes find no fault"),
         (nodes, faults) => format!(
             "probes between {nodes} nodes find {}",

@@ -69,13 +69,10 @@ fn named(name: &str) -> Result<End, CliError> {
     exact.ok_or_else(|| invalid("expected one name, and not a wildcard"))
 }
 
-/// An ingress address counts as one of its holder's. An agent of 0.4.0 knows none.
+/// An ingress address counts as one of its holder's.
 async fn hosts(app: &App) -> Result<Vec<Host>, CliError> {
     let mut nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
-    let status: Status = match app.client.get(STATUS_PATH, &[]).await {
-        Err(error) if error.is_not_found() => Status::default(),
-        other => other?,
-    };
+    let status: Status = app.client.get(STATUS_PATH, &[]).await?;
     for (address, holder) in status.ingress_addresses {
         if let Some(node) = nodes
             .iter_mut()
@@ -87,12 +84,9 @@ async fn hosts(app: &App) -> Result<Vec<Host>, CliError> {
     Ok(nodes.iter().map(host).collect())
 }
 
-/// The bans of the whole swarm. An agent of 0.3.0 has none.
+/// The bans of the whole swarm.
 async fn bans(app: &App) -> Result<Vec<AddressRange>, CliError> {
-    let list: BanList = match app.client.get(bans::PATH, &[]).await {
-        Err(error) if error.is_not_found() => return Ok(Vec::new()),
-        other => other?,
-    };
+    let list: BanList = app.client.get(bans::PATH, &[]).await?;
     let shared = list.bans.iter().filter(|ban| ban.scope == "swarm");
     Ok(shared.filter_map(|ban| ban.address.parse().ok()).collect())
 }

@@ -187,10 +187,6 @@ async fn flows(app: &mut App, matches: &Matches) -> Outcome {
     loop {
         let mut report: Report<Connection> =
             fetch(app, matches, traffic::CONNECTIONS, service).await?;
-        // An agent of release 0.2.0 ignores the parameter.
-        report
-            .rows
-            .retain(|of| service.is_empty() || of.row.service.as_deref() == Some(service));
         changes.retain(&mut report.rows, |of| (&of.node, &of.row));
         let rows: Vec<Row> = report.rows.iter().map(connection).collect();
         if std::mem::take(&mut is_first) || !rows.is_empty() {

@@ -9,13 +9,13 @@ mod tests;
 use std::collections::BTreeSet;
 
 use swarm_api::swarm::{node::Node, service::Service};
-use swarm_api::traffic::matrix::{MAX_SINCE, Matrix};
+use swarm_api::traffic::matrix::MAX_SINCE;
 use swarm_api::traffic::{self, PolicyTraffic, Report};
 
 use self::rules::{Observed, Suggestions};
 use super::{check, map};
 use crate::app::App;
-use crate::error::{CliError, Outcome};
+use crate::error::Outcome;
 use crate::flags::Matches;
 
 /// Only commands go to standard output, so that a shell can run it.
@@ -31,7 +31,8 @@ pub(super) async fn suggest(app: &mut App, matches: &Matches) -> Outcome {
     let addresses: Vec<_> = addresses.collect();
     // The matrix is read second, so it knows what has become of every audited packet.
     let report: Report<PolicyTraffic> = app.client.get(traffic::POLICY, &[]).await?;
-    let (matrix, mut gaps) = history(app).await?;
+    let matrix = map::fetch(app, MAX_SINCE, "").await?;
+    let mut gaps = map::gaps(&matrix, MAX_SINCE);
     for line in report.warning.iter().flat_map(|text| text.lines()) {
         if !gaps.iter().any(|gap| gap == line) {
             gaps.push(line.to_owned());
@@ -54,19 +55,4 @@ pub(super) async fn suggest(app: &mut App, matches: &Matches) -> Outcome {
         app.warn("WARNING: the data are incomplete, so rules may be missing:")?;
     }
     gaps.iter().try_for_each(|gap| app.warn(gap))
-}
-
-/// All traffic that the nodes remember, and what it lacks.
-async fn history(app: &App) -> Result<(Matrix, Vec<String>), CliError> {
-    match map::fetch(app, MAX_SINCE, "").await {
-        Ok(matrix) => {
-            let gaps = map::gaps(&matrix, MAX_SINCE);
-            Ok((matrix, gaps))
-        }
-        Err(error) if error.is_not_found() => {
-            let gap = "a manager before release 0.4.0 has no traffic matrix, only audits";
-            Ok((Matrix::default(), vec![gap.to_owned()]))
-        }
-        Err(error) => Err(error),
-    }
 }
