@@ -11,8 +11,6 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
-pub mod adoption;
-pub mod backups;
 pub mod datapath;
 pub mod environment_file;
 pub mod findings;
@@ -31,6 +29,5 @@ pub mod redaction;
 pub mod release;
 pub mod secret_drivers;
 pub mod sleep;
-pub mod standby;
 pub mod volumes;
 pub mod worker;

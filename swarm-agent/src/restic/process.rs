@@ -24,7 +24,7 @@ use procfs_core::{
     process::{Io, Schedstat, Stat},
 };
 use serde::Deserialize;
-use swarm_agent_core::backups::{Watchdog, Work};
+use swarm_agent_core::volumes::backups::{Watchdog, Work};
 use swarm_agent_executor::Staging;
 use swarm_model::{backup_store::BackupStore, types::Repository};
 use tokio::{

@@ -21,14 +21,14 @@ use self::record::Record;
 
 mod change_options;
 pub mod copy;
-mod homes;
+mod disk;
 mod mount;
 pub mod plugin;
 mod populate;
 mod record;
 
 pub use change_options::Kept;
-pub use homes::{Staging, VolumeDisk};
+pub use disk::{Staging, VolumeDisk};
 pub use mount::check_options;
 
 /// A named volume.

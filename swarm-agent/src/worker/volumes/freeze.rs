@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
-use swarm_agent_core::standby::{self, check_freeze};
+use swarm_agent_core::volumes::standby::{self, check_freeze};
 use swarm_agent_executor::{
     Container, ContainerId, Status, Volume, VolumeDisk,
     copier::{self, Snapshot},

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use swarm_agent_core::{backups::check_room, standby::is_journal};
+use swarm_agent_core::volumes::{backups::check_room, standby::is_journal};
 use swarm_agent_executor::{VolumeDisk, copier};
 use swarm_model::{
     id::VolumeId,

@@ -1,6 +1,6 @@
 use alloc::string::{String, ToString as _};
 
-use swarm_agent_core::standby::{Slot, SlotState};
+use swarm_agent_core::volumes::standby::{Slot, SlotState};
 use swarm_model::{
     assignments,
     id::ServiceId,

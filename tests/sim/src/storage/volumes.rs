@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_agent_core::standby::{Cleanup, Slot, Slots};
+use swarm_agent_core::volumes::standby::{Cleanup, Slot, Slots};
 use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
 use swarm_model::id::{TaskId, VolumeId};
 

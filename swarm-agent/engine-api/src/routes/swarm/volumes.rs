@@ -7,7 +7,7 @@ use axum::{
     extract::{Path, State},
 };
 use futures::FutureExt as _;
-use swarm_agent_core::adoption::Adoption;
+use swarm_agent_core::volumes::adoption::Adoption;
 use swarm_api::{
     HttpError,
     logs::flag,

@@ -1,6 +1,6 @@
 //! The job that reads stored data back, and removes old snapshots.
 
-use swarm_agent_core::backups::{Listings, expired};
+use swarm_agent_core::volumes::backups::{Listings, expired};
 use swarm_executor_base::sys::time::now;
 use swarm_model::{
     agent_call::{BackupOutcome, PruneTarget, Pruned},

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
-use swarm_agent_core::{
+use swarm_agent_core::volumes::{
     backups::{Listings, Search, search},
     standby::RESERVE_BYTES,
 };

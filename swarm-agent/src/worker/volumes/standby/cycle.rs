@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow};
-use swarm_agent_core::standby::{
+use swarm_agent_core::volumes::standby::{
     Slot, SlotState, check_not_wiped, is_journal, numbered, spare_slot,
 };
 use swarm_agent_executor::copier;

@@ -3,7 +3,7 @@
 use std::{fs::File, sync::Arc, time::Duration};
 
 use anyhow::ensure;
-use swarm_agent_core::standby::{Slot, numbered};
+use swarm_agent_core::volumes::standby::{Slot, numbered};
 use swarm_agent_executor::{VolumeDisk, copier};
 use swarm_model::volumes::is_name;
 use tokio::{task::spawn_blocking, time::timeout};

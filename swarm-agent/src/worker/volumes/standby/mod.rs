@@ -1,6 +1,6 @@
 //! The node's part in standby copies. `cycle` is the target's side, `source` the home's,
 //! `header` what precedes each pass, and `integrity` finds damaged copies.
-//! [`swarm_agent_core::standby`] decides.
+//! [`swarm_agent_core::volumes::standby`] decides.
 
 mod cycle;
 mod header;
@@ -9,7 +9,7 @@ mod source;
 
 use std::sync::Mutex;
 
-use swarm_agent_core::standby;
+use swarm_agent_core::volumes::standby;
 use swarm_agent_executor::KeyedLock;
 use swarm_model::{
     types::{CycleFault, Volume},

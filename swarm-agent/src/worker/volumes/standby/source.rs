@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, io::Write, path::Path, time::Duration};
 
 use anyhow::Context as _;
-use swarm_agent_core::standby::FrozenCycles;
+use swarm_agent_core::volumes::standby::FrozenCycles;
 use swarm_agent_executor::{
     VolumeDisk,
     copier::{self, Snapshot},

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use swarm_agent_core::backups::{Search, expired, search};
+use swarm_agent_core::volumes::backups::{Search, expired, search};
 use swarm_manager_core::{
     backups::{DueJob, jobs},
     control::take_backup_outcome,

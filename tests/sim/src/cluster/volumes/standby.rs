@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use swarm_agent_core::standby::{self, Slot, SlotState};
+use swarm_agent_core::volumes::standby::{self, Slot, SlotState};
 use swarm_manager_core::control::standby_source;
 use swarm_model::{
     agent_call::VolumePass,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_agent_core::backups::Listings;
+use swarm_agent_core::volumes::backups::Listings;
 use swarm_model::{store::Store, types::Snapshot};
 
 use super::Count;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_agent_core::standby::SlotState;
+use swarm_agent_core::volumes::standby::SlotState;
 use swarm_model::id::NodeId;
 
 use super::Count;

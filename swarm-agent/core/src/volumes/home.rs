@@ -10,7 +10,7 @@ use swarm_model::{
     volumes::VolumeFact,
 };
 
-use crate::standby::{self, Slots};
+use super::standby::{self, Slots};
 
 /// The file beside a volume's data that says which data it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,13 @@
 //! The files of standby copies. They are no volumes, so nothing mounts or prunes them.
-//! [`swarm_agent_core::standby`] decides.
+//! [`swarm_agent_core::volumes::standby`] decides.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use swarm_agent_core::standby::{self, Cleanup, Slot, Slots};
 use swarm_agent_core::volumes::Stamp;
+use swarm_agent_core::volumes::standby::{self, Cleanup, Slot, Slots};
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::{dir_tree, time};
 use swarm_model::types::Generation;
@@ -132,7 +132,7 @@ pub(super) fn make_private(directory: &Path) -> Result<(), Error> {
 mod tests {
     use std::io;
 
-    use swarm_agent_core::standby::SlotState;
+    use swarm_agent_core::volumes::standby::SlotState;
     use swarm_samples::{copy_release, distinct_samples, lost_from, releases_and_present};
 
     use super::*;
