@@ -32,6 +32,6 @@ mod walk;
 pub use fingerprint::{Fingerprint, fingerprint};
 pub use frame::Summary;
 pub use local::{copy, copy_with};
-pub use receiver::receive;
+pub use receiver::{Unsynced, receive, receive_unsynced};
 pub use sender::{Pass, Snapshot, clone_time, has_reflinks, send};
 pub use walk::{allocated_bytes, apparent_bytes, named_bytes, uncompressed_bytes};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{io, panic, thread};
 
 use crate::frame::Summary;
-use crate::receiver::receive;
+use crate::receiver::{Unsynced, receive_unsynced};
 use crate::sender::{Pass, send};
 
 /// Runs one pass between two directories of this host.
@@ -17,23 +17,25 @@ pub fn copy(
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> io::Result<Summary> {
     let send = |out: &mut dyn Write| send(source, index_dir, pass, out);
-    copy_with(send, destination, progress).map(|it| it.0)
+    let (_, summary, unsynced) = copy_with(send, destination, progress)?;
+    unsynced.sync()?;
+    Ok(summary)
 }
 
-/// Receives the pass that `send` writes, and returns the results of both ends.
+/// Receives the pass that `send` writes, and returns the results of both ends. The caller syncs it.
 pub fn copy_with<T: Send>(
     send: impl FnOnce(&mut dyn Write) -> io::Result<T> + Send,
     destination: &Path,
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
-) -> io::Result<(T, Summary)> {
+) -> io::Result<(T, Summary, Unsynced)> {
     let (mut input, mut out) = io::pipe()?;
     thread::scope(|scope| {
         let sender = thread::Builder::new().spawn_scoped(scope, move || send(&mut out))?;
-        let received = receive(destination, &mut input, progress);
+        let received = receive_unsynced(destination, &mut input, progress);
         drop(input);
         let sent = sender.join().unwrap_or_else(|it| panic::resume_unwind(it));
         // The receiver's error includes the sender's, and explains its broken pipe.
-        let received = received?;
-        Ok((sent?, received))
+        let (summary, unsynced) = received?;
+        Ok((sent?, summary, unsynced))
     })
 }

@@ -4,6 +4,7 @@
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read};
 use std::ops::Range;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
@@ -27,6 +28,36 @@ pub fn receive(
     input: &mut dyn Read,
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> io::Result<Summary> {
+    let (summary, unsynced) = receive_unsynced(destination, input, progress)?;
+    unsynced.sync()?;
+    Ok(summary)
+}
+
+/// The changes of a pass that a power cut could still undo.
+#[derive(Debug)]
+#[must_use = "no later pass may build on one that is not synced"]
+pub struct Unsynced {
+    root: OwnedFd,
+    /// `None` if the whole file system is to be synced.
+    files: Option<Vec<File>>,
+}
+
+impl Unsynced {
+    /// Makes the pass survive a power cut.
+    pub fn sync(self) -> io::Result<()> {
+        match self.files {
+            Some(files) => files.iter().try_for_each(File::sync_all),
+            None => Ok(rustix::fs::syncfs(self.root)?),
+        }
+    }
+}
+
+/// Like [`receive`], but leaves the sync to the caller.
+pub fn receive_unsynced(
+    destination: &Path,
+    input: &mut dyn Read,
+    progress: &mut dyn FnMut(u64) -> io::Result<()>,
+) -> io::Result<(Summary, Unsynced)> {
     let (mut batch, mut receiver) = (Vec::new(), None);
     loop {
         read_batch(input, &mut batch)?;
@@ -282,15 +313,15 @@ impl Receiver {
         }
     }
 
-    fn finish(&self, summary: Summary) -> io::Result<Summary> {
+    fn finish(&mut self, summary: Summary) -> io::Result<(Summary, Unsynced)> {
         if self.walk.depth() != 0 || summary.id == 0 || summary.sent_bytes != self.received_bytes {
             return Err(invalid("frames are missing"));
         }
-        match &self.unsynced {
-            Some(files) => files.iter().try_for_each(File::sync_all)?,
-            None => rustix::fs::syncfs(self.walk.root())?,
-        }
-        Ok(summary)
+        let unsynced = Unsynced {
+            root: self.walk.root().as_fd().try_clone_to_owned()?,
+            files: self.unsynced.take(),
+        };
+        Ok((summary, unsynced))
     }
 }
 
