@@ -6,7 +6,7 @@ use alloc::{format, string::String};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     id::{NodeId, VolumeId},
-    types::{MovePhase, OtherCopy, Volume, VolumeAccess, VolumeData},
+    types::{Labels, MovePhase, OtherCopy, Volume, VolumeAccess, VolumeData},
     volumes::VolumeFact,
 };
 
@@ -57,6 +57,15 @@ pub struct OnDisk {
     pub restored: Option<u64>,
 }
 
+impl OnDisk {
+    /// The node's copy, if that is the data with this identifier.
+    pub fn data(&self, id: &VolumeId) -> Result<&LocalCopy, &'static str> {
+        let is_data = stamp(self).and_then(Stamp::data) == Some(id);
+        let copy = self.copy.as_ref().filter(|_| is_data);
+        copy.ok_or("it does not have the data")
+    }
+}
+
 /// A volume on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalCopy {
@@ -68,6 +77,8 @@ pub struct LocalCopy {
     pub has_options: bool,
     /// Whether the operator has mounted a disk on its directory.
     pub is_mount_point: bool,
+    /// The labels of the volume.
+    pub labels: Labels,
 }
 
 /// The staging directory of a move.
@@ -116,6 +127,24 @@ pub enum NodeStep {
     SetAsideIncoming,
     /// Delete the staging directory.
     DeleteIncoming,
+}
+
+impl NodeStep {
+    /// Whether the step is a change of the disk that needs no further check.
+    pub const fn changes_disk(&self) -> bool {
+        !matches!(
+            self,
+            Self::Rest | Self::Report(_) | Self::Measure | Self::Copy { .. } | Self::SetAsideUnused
+        )
+    }
+
+    /// Whether the step renames or deletes the staging directory.
+    pub const fn takes_staging(&self) -> bool {
+        matches!(
+            self,
+            Self::Install(_) | Self::SetAsideIncoming | Self::DeleteIncoming
+        )
+    }
 }
 
 /// What to do with a staging directory that no assigned move has. A complete one may have been
@@ -436,6 +465,34 @@ pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, 
         ))
     } else {
         Err(format!("this node does not have the data of volume {name}"))
+    }
+}
+
+/// A container that mounts a volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    /// The name of the container.
+    pub name: String,
+    /// Whether it belongs to a task.
+    pub is_task: bool,
+    pub is_running: bool,
+}
+
+/// Refuses a standalone container, which the managers can neither stop nor move.
+pub fn check_only_tasks(volume: &str, users: &[User]) -> Result<(), String> {
+    refuse(volume, users.iter().find(|user| !user.is_task))
+}
+
+/// Refuses a standalone container, and a task that runs.
+pub fn check_no_container(volume: &str, users: &[User]) -> Result<(), String> {
+    let found = users.iter().find(|user| !user.is_task || user.is_running);
+    refuse(volume, found)
+}
+
+fn refuse(volume: &str, user: Option<&User>) -> Result<(), String> {
+    match user {
+        Some(user) => Err(format!("container {} has volume {volume}", user.name)),
+        None => Ok(()),
     }
 }
 

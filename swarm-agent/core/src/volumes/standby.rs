@@ -3,7 +3,7 @@
 //! them, marks all of its group as complete, and only then marks the older ones as superseded. So a
 //! crash at any point leaves one generation that the whole group has.
 
-use alloc::{collections::BTreeMap, format, string::String};
+use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,9 +13,6 @@ use swarm_model::{
     types::{Generation, Volume, VolumeData},
     volumes::shrinkage,
 };
-
-/// The space that a cycle leaves free on the disks at both ends.
-pub const RESERVE_BYTES: u64 = 128 << 20;
 
 /// The file beside the data of a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +103,20 @@ pub fn spare_slot(slots: &Slots, good: Option<&Generation>) -> u8 {
     u8::from(worth(&slots[1]) < worth(&slots[0]))
 }
 
+/// The new marks of the slots that a complete `cycle` of the whole group has superseded.
+pub fn superseded(slots: &Slots, cycle: u64) -> Vec<(u8, Slot)> {
+    let older = numbered(slots)
+        .filter(|(_, slot)| slot.state == SlotState::Complete && slot.generation.cycle != cycle);
+    let marks = older.map(|(number, slot)| {
+        let mark = Slot {
+            state: SlotState::Superseded,
+            ..slot.clone()
+        };
+        (number, mark)
+    });
+    marks.collect()
+}
+
 /// The end of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cleanup {
@@ -189,21 +200,6 @@ pub fn check_not_wiped(
     ))
 }
 
-/// Refuses a target that has no room for two generations of `bytes`, of which it has `present`.
-pub fn check_room(bytes: u64, present: u64, free: u64) -> Result<(), String> {
-    let needed = bytes
-        .saturating_mul(2)
-        .saturating_sub(present)
-        .saturating_add(RESERVE_BYTES);
-    if needed <= free {
-        return Ok(());
-    }
-    let (needed, free) = (needed >> 20, free >> 20);
-    Err(format!(
-        "not enough disk space: {needed} MiB are needed, and {free} MiB are free"
-    ))
-}
-
 /// Refuses a freeze that the last live passes predict to be too long.
 pub fn check_freeze(estimate: Duration, limit: Duration) -> Result<(), String> {
     if estimate <= limit {
@@ -212,25 +208,6 @@ pub fn check_freeze(estimate: Duration, limit: Duration) -> Result<(), String> {
     Err(format!(
         "the freeze would take {estimate:.1?}, and {MAX_FREEZE} allows {limit:?}: raise it, or use XFS or btrfs and defragment large files"
     ))
-}
-
-/// The last cycle for which a home has frozen each group, by the group's first volume.
-#[derive(Debug, Default)]
-pub struct FrozenCycles(BTreeMap<String, u64>);
-
-impl FrozenCycles {
-    /// Admits one freeze for each cycle. The target asks for it, and could do so without end.
-    pub fn admit(&mut self, name: &str, cycle: u64) -> Result<(), String> {
-        if self.0.insert(name.into(), cycle) == Some(cycle) {
-            return Err("this cycle has had its freeze: the next one makes the copy".into());
-        }
-        Ok(())
-    }
-
-    /// Forgets a volume that has no standby any more.
-    pub fn forget(&mut self, name: &str) {
-        self.0.remove(name);
-    }
 }
 
 #[cfg(test)]
@@ -350,26 +327,6 @@ mod tests {
                 let checked = check_not_wiped(&volume, Some(&old), &new);
                 assert_eq!(checked.is_err(), is_wiped && !is_forced, "{new:?}");
             }
-        }
-    }
-
-    #[test]
-    fn each_cycle_of_a_group_has_one_freeze() {
-        let mut frozen = FrozenCycles::default();
-        for (name, cycle, is_admitted) in [
-            ("db", 7, true),
-            ("db", 7, false),
-            ("files", 7, true),
-            ("db", 7, false),
-            ("db", 8, true),
-            // A restored leader has a slower clock.
-            ("db", 5, true),
-        ] {
-            assert_eq!(
-                frozen.admit(name, cycle).is_ok(),
-                is_admitted,
-                "{name} {cycle}"
-            );
         }
     }
 }

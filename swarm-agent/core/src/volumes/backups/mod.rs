@@ -1,5 +1,5 @@
-//! An agent's decisions about off-site backups: the room for a local copy, the snapshots that
-//! expire, those of a restore, and whether restic still works.
+//! An agent's decisions about off-site backups: the snapshots that expire, those of a restore, and
+//! whether restic still works.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -15,26 +15,11 @@ use swarm_model::{
     types::{RestoreOrder, Snapshot},
 };
 
-/// The share of the disk that a local copy leaves free.
-const FREE_PERCENT: u64 = 15;
 /// Every snapshot stays this long, so that a run after a mistake removes no earlier one of that day.
 const KEPT_IN_ANY_CASE: Duration = Duration::from_hours(24);
 
 /// The snapshots of some volumes, by name.
 pub type Listings = BTreeMap<String, Vec<Snapshot>>;
-
-/// Refuses `needed` further bytes on a disk. As for `df`, its size is the sum of `used` and `free`.
-pub fn check_room(needed: u64, used: u64, free: u64) -> Result<(), String> {
-    let reserve = used.saturating_add(free) / 100 * FREE_PERCENT;
-    let lacking = needed.saturating_add(reserve).saturating_sub(free);
-    if lacking == 0 {
-        return Ok(());
-    }
-    let lacking = lacking.div_ceil(1 << 20);
-    Err(format!(
-        "a local copy would leave less than {FREE_PERCENT} % of the disk free: free {lacking} MiB there"
-    ))
-}
 
 /// The snapshot that a volume has of the same freeze. Both must name the same group, so no node can
 /// draw a volume into a group of its own making.

@@ -27,15 +27,6 @@ fn days(days: u32) -> Retention {
 }
 
 #[test]
-fn a_local_copy_leaves_15_percent_of_the_disk_free() {
-    const GIB: u64 = 1 << 30;
-    assert_eq!(check_room(35 * GIB, 50 * GIB, 50 * GIB), Ok(()));
-    let refusal = check_room(36 * GIB, 50 * GIB, 50 * GIB).unwrap_err();
-    assert!(refusal.ends_with("free 1024 MiB there"), "{refusal}");
-    check_room(0, 86 * GIB, 14 * GIB).unwrap_err();
-}
-
-#[test]
 fn the_last_snapshot_of_each_kept_period_stays_and_so_do_young_and_protected_ones() {
     let ages = [1, 2, 25, 26, 49, 73, 24 * 7, 24 * 7 + 1, 24 * 8, 24 * 400];
     let all = Listings::from([listing("a", &["a"], &ages)]);
