@@ -14,7 +14,7 @@ use swarm_model::{
 };
 use tracing::{error, info};
 
-use super::{Volumes, Worker, runner::Runner, spec};
+use super::{Worker, runner::Runner, spec};
 use crate::{
     network::Network,
     state::{LocalTask, LocalTasks},
@@ -25,7 +25,8 @@ impl Worker {
     /// gets its first plan; otherwise entries would vanish and come back while packets use them.
     /// Returns whether the kernel's maps are programmed.
     pub(super) async fn adopt_tasks(&mut self) -> bool {
-        Volumes::follow(&self.host, &self.assignments, true);
+        self.host.volumes.follow(&self.assignments);
+        self.host.volumes.keeper.find_leftovers();
         let tasks: Vec<Task> = assignments::tasks(&self.assignments).cloned().collect();
         let runners: Vec<Runner> = tasks
             .into_iter()

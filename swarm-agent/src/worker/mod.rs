@@ -55,10 +55,7 @@ pub(crate) use leader_link::LeaderLink;
 use persist::Persister;
 use shutdown::Shutdown;
 pub(crate) use sweep::{remove_containers, stop_containers};
-pub(crate) use volumes::{
-    Skipped, VolumeRecords, Volumes, check_disk, check_standby, check_users, send_to_standby,
-    with_local_copies,
-};
+pub(crate) use volumes::{VolumeRecords, Volumes, users_of};
 
 /// Time between two sweeps for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);
@@ -219,7 +216,8 @@ impl Worker {
         mut outcomes: mpsc::UnboundedReceiver<Report>,
         mut notifications: mpsc::Receiver<notifications::Received>,
     ) {
-        let _keepers = self.host.volumes.guard();
+        let volumes = Volumes::run(Arc::clone(&self.host));
+        let _volumes = AbortOnDropHandle::new(swarm_loops::spawn("volumes", volumes));
         let host = Arc::clone(&self.host);
         let ingress = async move { host.ingress.run(&host.network).await };
         let _ingress = AbortOnDropHandle::new(swarm_loops::spawn("ingress-address", ingress));
@@ -432,7 +430,7 @@ impl Worker {
             return false; // the data path is being removed
         }
         if !self.awaits_disk {
-            Volumes::follow(&self.host, &self.assignments, false);
+            self.host.volumes.follow(&self.assignments);
         }
         let in_service = Arc::new(self.in_service());
         let programmed = match self.host.network.assign(Arc::clone(&in_service)).await {

@@ -79,7 +79,9 @@ impl Bench {
             ),
             volumes: Volumes::new(
                 swarm_model::id::NodeId::default(),
+                String::new(),
                 swarm_agent_executor::VolumeDisk::new(self.dir.path()),
+                self.dir.path().to_owned(),
             ),
         })
     }

@@ -5,6 +5,17 @@
 //! volumes that no container can mount: of two containers that need a new volume at once, neither
 //! sees the other's half-copied files, and none can plant a link where the agent is about to write.
 //! Removal takes the same steps in reverse.
+//!
+//! The crate also executes the node's part in moves, standby copies and backups, which
+//! [`swarm_agent_core::volumes::keeper`] decides. Each of these modules imports only from the rows
+//! below its own.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `driver` | the loop around the keeper, and the agent's requests to it |
+//! | `jobs` | the keeper's jobs: passes, freezes, marks |
+//! | `host` | the traits [`Containers`] and [`Leader`], which the agent implements |
+//! | `disk` | the files of homes, staging directories, slots and local copies |
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,6 +33,9 @@ use self::record::Record;
 mod change_options;
 pub mod copy;
 mod disk;
+mod driver;
+mod host;
+mod jobs;
 mod mount;
 pub mod plugin;
 mod populate;
@@ -29,6 +43,8 @@ mod record;
 
 pub use change_options::Kept;
 pub use disk::{Staging, VolumeDisk};
+pub use driver::{Driver, OutgoingPass, VolumeKeeper};
+pub use host::{Containers, Leader};
 pub use mount::check_options;
 
 /// A named volume.

@@ -12,13 +12,12 @@ mod probes;
 mod usage;
 mod volumes;
 
-use std::io::Write;
 use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
 use swarm_agent_plugin::Plugins;
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem, Verification, VolumePass},
+    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem, Verification},
     error::ControlError,
     types::Role,
 };
@@ -37,7 +36,7 @@ use crate::{
     inspect::{self, Inspector},
     network::datapath::DataPlane,
     state::{KnownManager, StateDir},
-    worker::{LeaderLink, WorkerContext, check_standby, send_to_standby},
+    worker::{LeaderLink, WorkerContext},
 };
 
 /// Number of reports that are read at the same time. Each may copy the conntrack tables.
@@ -58,7 +57,6 @@ pub(crate) struct CallHandler {
     reads: Arc<Semaphore>,
     importer: Arc<Importer>,
     tester: Arc<Tester>,
-    source: Arc<volumes::Source>,
     sampler: Arc<usage::Sampler>,
     backups: Arc<backups::BackupJobs>,
 }
@@ -71,7 +69,6 @@ impl CallHandler {
         Self {
             importer: Arc::new(importer),
             tester: Arc::new(tester),
-            source: Arc::default(),
             sampler: Arc::default(),
             backups: Arc::new(backups::BackupJobs::new(
                 Arc::clone(&options),
@@ -198,29 +195,18 @@ impl CallHandler {
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
             AgentRequest::Volumes { name } => {
                 if let Some(name) = &name {
-                    check_standby(&self.host, name).await?;
+                    self.host.volumes.keeper.check_standby(name).await?;
                 }
                 volumes::list(&*self.executor, self.options.volume_disk(), name).await?
             }
             AgentRequest::ProbeAddress(address) => {
                 vec![ReplyItem::Address(self.host.ingress.probe(address).await?)]
             }
-            AgentRequest::ReadVolume(pass) => return self.read_volume(pass, &reply).await,
+            AgentRequest::ReadVolume(pass) => {
+                return volumes::send(&self.host.volumes.keeper, pass, &reply).await;
+            }
         };
         Ok(reply.send(&items).await?)
-    }
-
-    async fn read_volume(&self, pass: VolumePass, reply: &ReplySender) -> anyhow::Result<()> {
-        if pass.cycle != 0 {
-            let (host, options) = (Arc::clone(&self.host), Arc::clone(&self.options));
-            let send =
-                move |out: &mut dyn Write| send_to_standby(&host, &options.run_dir, &pass, out);
-            return volumes::relay(send, true, reply).await;
-        }
-        let (source, disk) = (Arc::clone(&self.source), self.options.volume_disk());
-        let is_limited = !pass.is_last;
-        let send = move |out: &mut dyn Write| source.send(&disk, &pass, out);
-        volumes::relay(send, is_limited, reply).await
     }
 
     async fn flows(&self, service: Option<String>, limit: u64) -> anyhow::Result<Vec<ReplyItem>> {

@@ -139,13 +139,20 @@ impl Node {
         let _until_started = (!may_be_copy).then(|| send_startup_heartbeats(parts, &state, role));
         let supervisor = supervise(parts, role, manager).await?;
         parts.network.join(&state, &underlay).await?;
+        let description = parts.facts.description(NodeTls::default());
+        let volumes = Volumes::new(
+            state.node_id.clone(),
+            description.hostname.clone(),
+            parts.options.volume_disk(),
+            parts.options.run_dir.clone(),
+        );
         let host = Arc::new(WorkerContext {
-            description: parts.facts.description(NodeTls::default()),
+            description,
             executor: Arc::clone(&parts.executor),
             network: Arc::clone(&parts.network),
             leader: LeaderLink::default(),
             resolv_conf: parts.options.resolv_conf.clone(),
-            volumes: Volumes::new(state.node_id.clone(), parts.options.volume_disk()),
+            volumes,
             ingress: worker::IngressAddresses::new(
                 state.node_id.clone(),
                 parts.options.ingress_address_hook.clone(),

@@ -24,7 +24,7 @@ use std::{fs, io};
 
 use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags};
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
+use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp, room::DiskUsage};
 use swarm_disk::Survives;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;
@@ -83,6 +83,7 @@ impl VolumeDisk {
             is_mount_point: !volume.needs_mount() && is_mount_root(&volume.mountpoint),
             is_empty: !volume.needs_mount()
                 && !fs::read_dir(&volume.mountpoint).is_ok_and(|mut it| it.next().is_some()),
+            labels: volume.labels,
         });
         let of_plugin = LocalCopy {
             has_options: true,
@@ -248,23 +249,26 @@ impl VolumeDisk {
         write(&self.path(INCOMING, name)?.join(PROGRESS), incoming)
     }
 
-    /// The space that is left for volumes.
-    pub fn free_bytes(&self) -> Result<u64, Error> {
-        Ok(self.usage()?[1])
+    /// The data directory of the move to this node.
+    pub fn staging_data(&self, name: &str) -> Result<PathBuf, Error> {
+        Ok(self.path(INCOMING, name)?.join("_data"))
     }
 
     /// The bytes that are used on the volumes' disk, and those that are left.
-    pub fn usage(&self) -> Result<[u64; 2], Error> {
+    pub fn usage(&self) -> Result<DiskUsage, Error> {
         let found = rustix::fs::statvfs(&self.0.root).map_err(io::Error::from);
         let found = found.map_err(Error::file("measure", &self.0.root))?;
-        let blocks = [found.f_blocks.saturating_sub(found.f_bfree), found.f_bavail];
-        Ok(blocks.map(|it| it.saturating_mul(found.f_frsize)))
+        let used_blocks = found.f_blocks.saturating_sub(found.f_bfree);
+        Ok(DiskUsage {
+            used: used_blocks.saturating_mul(found.f_frsize),
+            free: found.f_bavail.saturating_mul(found.f_frsize),
+        })
     }
 
     /// Where the copier keeps what it has sent of a volume.
     pub fn index(&self, name: &str) -> Result<PathBuf, Error> {
         let [on_disk, in_memory] = self.indexes(name)?;
-        if !in_memory.exists() && self.free_bytes()? >= INDEX_ROOM {
+        if !in_memory.exists() && self.usage()?.free >= INDEX_ROOM {
             return Ok(on_disk);
         }
         let made = fs::DirBuilder::new()

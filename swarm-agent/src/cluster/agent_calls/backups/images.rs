@@ -14,6 +14,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
+use swarm_agent_core::volumes::{keeper::CopyError, room};
 use swarm_agent_executor::{BlobSource, BlobStream, ImageReference, PullFailure};
 use swarm_executor_base::sys::time::now;
 use swarm_model::{
@@ -25,7 +26,7 @@ use tokio::{io::AsyncSeekExt as _, runtime::Handle, sync::mpsc, time::timeout};
 use tokio_util::io::ReaderStream;
 
 use super::Job;
-use crate::{restic::ResticError, worker::check_disk};
+use crate::restic::ResticError;
 
 const ENTRIES: [&str; 3] = ["blobs", "index.json", "oci-layout"];
 const MAX_MANIFEST_BYTES: u64 = 4 << 20;
@@ -155,7 +156,7 @@ impl Job<'_> {
             serde_json::from_slice(&fs::read(layout.blob_path(&top.digest)?)?)?;
         let blobs = || manifest.layers.iter().chain([&manifest.config]);
         let (total, mut done) = (blobs().fold(0, |sum, it| it.size.saturating_add(sum)), 0);
-        check_disk(&self.options.volume_disk(), total)?;
+        room::for_backup(total, self.options.volume_disk().usage()?).map_err(CopyError::from)?;
         self.begin(format!("copying image {reference}"), total);
         for blob in blobs() {
             done += self.copy_blob(node, reference, blob, layout).await?;

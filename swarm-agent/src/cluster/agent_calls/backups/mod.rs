@@ -9,6 +9,7 @@ mod volumes;
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use swarm_agent_core::volumes::keeper::CopyError;
 use swarm_agent_executor::KeyedLock;
 use swarm_model::{
     agent_call::{BackupCall, BackupJob, BackupOutcome, Lane, ReplyItem},
@@ -20,7 +21,7 @@ use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
 use crate::{
     config::Options,
     restic::{Monitor, Opened, Restic, ResticError},
-    worker::{Skipped, WorkerContext},
+    worker::WorkerContext,
 };
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,11 +91,9 @@ impl BackupJobs {
 }
 
 fn failure(error: &anyhow::Error) -> BackupOutcome {
-    let fault = match error.downcast_ref::<ResticError>() {
-        Some(error) => error.fault(),
-        None if error.is::<Skipped>() => BackupFault::Skipped,
-        None => BackupFault::Other,
-    };
+    let of_restic = error.downcast_ref().map(ResticError::fault);
+    let of_copy = error.downcast_ref().map(CopyError::backup_fault);
+    let fault = of_restic.or(of_copy).unwrap_or(BackupFault::Other);
     BackupOutcome::failed(format!("{error:#}"), fault)
 }
 

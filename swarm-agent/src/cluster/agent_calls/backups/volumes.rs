@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{Context as _, bail, ensure};
 use swarm_agent_core::volumes::{
     backups::{Listings, Search, search},
-    standby::RESERVE_BYTES,
+    check_only_tasks,
+    keeper::BackupGroup,
+    room,
 };
 use swarm_agent_executor::VolumeDisk;
 use swarm_model::{
@@ -16,10 +18,7 @@ use swarm_model::{
 use tokio::runtime::Handle;
 
 use super::Job;
-use crate::{
-    restic::ResticError,
-    worker::{check_users, with_local_copies},
-};
+use crate::{restic::ResticError, worker::users_of};
 
 impl Job<'_> {
     pub(super) fn prepare(&self, volumes: &[String]) -> anyhow::Result<()> {
@@ -40,18 +39,24 @@ impl Job<'_> {
         group: &BTreeMap<String, VolumeId>,
         max_freeze: Duration,
     ) -> anyhow::Result<Vec<Snapshot>> {
-        let host = (self.host, self.options.run_dir.as_path());
-        with_local_copies(
-            host,
-            (group, max_freeze),
-            &self.restic.monitor,
-            |copy, snapshot| {
-                self.begin(format!("uploading {}", snapshot.volume), snapshot.space);
-                let source = (copy, &VolumeDisk::SNAPSHOT_ENTRIES[..]);
-                self.keyed(&snapshot.volume)?
-                    .upload(source, Snapshot { run, ..snapshot }, &[])
-            },
-        )
+        let group = BackupGroup {
+            volumes: group.clone(),
+            max_freeze,
+        };
+        let keeper = &self.host.volumes.keeper;
+        let monitor = &self.restic.monitor;
+        let copying = keeper.copy_for_backup(group, monitor.progress.clone(), &monitor.cancelled);
+        let copies = Handle::current().block_on(copying)?;
+
+        let upload = |snapshot| self.upload(Snapshot { run, ..snapshot });
+        copies.into_iter().map(upload).collect()
+    }
+
+    fn upload(&self, snapshot: Snapshot) -> anyhow::Result<Snapshot> {
+        self.begin(format!("uploading {}", snapshot.volume), snapshot.space);
+        let copy = self.options.volume_disk().local_copy(&snapshot.volume)?;
+        let source = (copy.as_path(), &VolumeDisk::SNAPSHOT_ENTRIES[..]);
+        self.keyed(&snapshot.volume)?.upload(source, snapshot, &[])
     }
 
     /// The snapshots of a volume. One without a repository has none.
@@ -97,14 +102,8 @@ impl Job<'_> {
         for (name, snapshot) in snapshots {
             open.extend((disk.restored(name)? != Some(restore)).then_some((name, snapshot)));
         }
-        let needed = open
-            .iter()
-            .fold(RESERVE_BYTES, |sum, it| sum.saturating_add(it.1.space));
-        let [needed, free] = [needed, disk.free_bytes()?].map(|it| it >> 20);
-        ensure!(
-            needed <= free,
-            "not enough disk space: {needed} MiB are needed, and {free} MiB are free"
-        );
+        let spaces = open.iter().map(|(_, snapshot)| snapshot.space);
+        room::for_restore(spaces.fold(0, u64::saturating_add), disk.usage()?)?;
         let mut fetched = Vec::new();
         for (name, snapshot) in open {
             self.begin(format!("fetching {}", snapshot.volume), snapshot.space);
@@ -133,7 +132,8 @@ impl Job<'_> {
             replaces || copy.is_none_or(|it| it.is_empty),
             "it has a volume {name} with data, which --force would set aside"
         );
-        let users = Handle::current().block_on(check_users(self.host, name, true));
-        users.context("cannot replace the data of a standalone container")
+        let users = Handle::current().block_on(users_of(&*self.host.executor, name))?;
+        let checked = check_only_tasks(name, &users).map_err(anyhow::Error::msg);
+        checked.context("cannot replace the data of a standalone container")
     }
 }
