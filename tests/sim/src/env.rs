@@ -34,13 +34,13 @@ pub enum Sabotage {
     AcknowledgedEarly,
     /// The seal of a volume does not survive a power cut.
     SealNotSynced,
-    /// The last pass of a move does not wait for the seal.
+    /// The job that writes a seal finishes before the seal is written.
     SealNotAwaited,
     /// A report about a volume counts for whichever epoch is current when it arrives.
     EpochNotReported,
-    /// The target of a move reports the last pass before it has synced it.
+    /// The job that syncs a pass is dropped.
     CopyNotSynced,
-    /// The target of a move takes a stream of a finished epoch.
+    /// The cancellation of a pass is dropped, so a stream of a finished epoch goes on writing.
     OldStreamTaken,
     /// A new version of a secret or config overwrites the content of the old one.
     ContentOverwritten,

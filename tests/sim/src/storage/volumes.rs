@@ -3,9 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_agent_core::volumes::keeper::Destination;
 use swarm_agent_core::volumes::standby::{Cleanup, Slot, Slots};
 use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
 use swarm_model::id::{TaskId, VolumeId};
+
+/// The size of a write. The loss of one is enough for a source to look wiped.
+pub(crate) const WRITE_BYTES: u64 = 1 << 20;
 
 /// The numbers of writes.
 pub(crate) type Writes = BTreeSet<u64>;
@@ -26,6 +30,15 @@ impl Content {
 
     pub(crate) fn sync(&mut self) {
         self.synced.clone_from(&self.visible);
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.visible.len() as u64 * WRITE_BYTES
+    }
+
+    /// The numbers of writes are random, so their sum changes with them.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        self.visible.iter().copied().fold(0, u64::wrapping_add)
     }
 
     /// Makes the directory equal to the source's, as a pass does. Nothing is synced.
@@ -64,6 +77,14 @@ pub(crate) struct Staging {
     pub(crate) content: Content,
 }
 
+/// The copier's index: what the source has sent to one destination.
+#[derive(Clone, Debug)]
+pub(crate) struct Index {
+    /// The number of the pass.
+    pub(crate) pass: u64,
+    pub(crate) writes: Writes,
+}
+
 /// A volume in a running container.
 #[derive(Debug)]
 pub(crate) struct Mount {
@@ -89,6 +110,9 @@ pub(crate) struct VolumeDisk {
     pub(crate) promoted: Vec<(String, Writes)>,
     /// The fetched snapshots, with the numbers of their restores. They are synced at once.
     pub(crate) restored: BTreeMap<String, (u64, Writes)>,
+    /// The local copies that backups upload.
+    pub(crate) backup_copies: BTreeMap<String, Content>,
+    pub(crate) indexes: BTreeMap<(String, Destination), Index>,
     /// The copies that were set aside, with their former names.
     aside: Vec<(String, Content)>,
     removed: BTreeMap<String, VolumeId>,
@@ -114,6 +138,40 @@ impl VolumeDisk {
         [0, 1].map(|slot| Some(self.standby.get(&(name.to_owned(), slot))?.0.clone()))
     }
 
+    /// Writes the mark of a slot, which is made if it is new.
+    pub(crate) fn mark_slot(&mut self, name: &str, number: u8, mark: Slot) {
+        self.standby.entry((name.to_owned(), number)).or_default().0 = mark;
+    }
+
+    /// The files of a destination, if that exists.
+    pub(crate) fn content(&mut self, name: &str, destination: Destination) -> Option<&mut Content> {
+        match destination {
+            Destination::Incoming => Some(&mut self.staging.get_mut(name)?.content),
+            Destination::StandbySlot(number) => {
+                Some(&mut self.standby.get_mut(&(name.to_owned(), number))?.1)
+            }
+            Destination::BackupCopy => self.backup_copies.get_mut(name),
+        }
+    }
+
+    pub(crate) fn forget_index(&mut self, name: &str, destination: Destination) {
+        self.indexes.remove(&(name.to_owned(), destination));
+    }
+
+    pub(crate) fn forget_removal(&mut self, name: &str) {
+        self.removed.remove(name);
+    }
+
+    /// The volumes of which something is kept outside their own directory.
+    pub(crate) fn leftovers(&self) -> Vec<String> {
+        let slots = self.standby.keys().map(|(name, _)| name);
+        let indexes = self.indexes.keys().map(|(name, _)| name);
+        let others = (self.staging.keys())
+            .chain(self.removed.keys())
+            .chain(self.backup_copies.keys());
+        slots.chain(indexes).chain(others).cloned().collect()
+    }
+
     pub(crate) fn clean_up(&mut self, name: &str, step: Cleanup) {
         let (Cleanup::SetAside(slot) | Cleanup::Delete(slot)) = step;
         let removed = self.standby.remove(&(name.to_owned(), slot));
@@ -122,8 +180,8 @@ impl VolumeDisk {
         }
     }
 
-    /// Carries out a step that changes the disk, durably, and returns whether it was one.
-    pub(crate) fn apply(&mut self, name: &str, step: &NodeStep) -> bool {
+    /// Carries out a step that changes the disk, durably.
+    pub(crate) fn apply(&mut self, name: &str, step: &NodeStep) {
         match step {
             NodeStep::Write(stamp) | NodeStep::Create(stamp) => {
                 self.removed.remove(name);
@@ -154,8 +212,7 @@ impl VolumeDisk {
                 content.sync();
                 (self.copies).insert(name.to_owned(), Directory::new(content, stamp));
             }
-            NodeStep::SetAsideUnused if self.is_mounted(name) => return false,
-            NodeStep::SetAside | NodeStep::SetAsideUnused => {
+            NodeStep::SetAside => {
                 // A container keeps the directory that a restore renames, and is about to end.
                 let is_restored = self.restored.contains_key(name);
                 self.mounts.retain(|it| !is_restored || it.volume != name);
@@ -170,11 +227,12 @@ impl VolumeDisk {
             }
             NodeStep::Delete => drop(self.copies.remove(name)),
             NodeStep::DeleteIncoming => drop(self.staging.remove(name)),
-            NodeStep::Rest | NodeStep::Report(_) | NodeStep::Measure | NodeStep::Copy { .. } => {
-                return false;
-            }
+            NodeStep::Rest
+            | NodeStep::Report(_)
+            | NodeStep::Measure
+            | NodeStep::Copy { .. }
+            | NodeStep::SetAsideUnused => {}
         }
-        true
     }
 
     /// What each directory has that is, will be or was the volume.
@@ -224,7 +282,8 @@ impl VolumeDisk {
             copy.content.visible.clone_from(&copy.content.synced);
             copy.stamp.clone_from(&copy.synced_stamp);
         }
-        for (_, content) in self.standby.values_mut() {
+        let slots = self.standby.values_mut().map(|(_, content)| content);
+        for content in slots.chain(self.backup_copies.values_mut()) {
             content.visible.clone_from(&content.synced);
         }
         for Staging { content, .. } in self.staging.values_mut() {

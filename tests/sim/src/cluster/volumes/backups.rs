@@ -2,19 +2,21 @@
 //! any two changes of the store or of a disk.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use swarm_agent_core::volumes::backups::{Search, expired, search};
+use swarm_agent_core::volumes::{
+    backups::{Search, expired, search},
+    keeper::{BackupGroup, Event},
+};
 use swarm_manager_core::{
     backups::{DueJob, jobs},
     control::take_backup_outcome,
 };
 use swarm_model::{
     agent_call::{BackupJob, BackupOutcome, PruneTarget, Pruned},
-    id::VolumeId,
     labels::backup::Retention,
     store::Store,
     types::{BackupFault, Repository, RestoreOrder, Snapshot},
@@ -101,8 +103,15 @@ impl Job<'_> {
             .is_some_and(|it| Arc::ptr_eq(&it, self.leader))
     }
 
-    /// Takes a step's time. `None` if the job has ended meanwhile.
+    /// Takes a step's time. `None` if the job has ended meanwhile, or the store refuses the step.
     async fn pause(&self) -> Option<()> {
+        self.wait().await?;
+        let breaks = self.cluster.is_chaos() && self.cluster.env.chance(BREAKS);
+        (!breaks).then_some(())
+    }
+
+    /// The same without the store.
+    async fn wait(&self) -> Option<()> {
         let env = &self.cluster.env;
         sleep(env.millis(STEP_MS.0, STEP_MS.1)).await;
         self.cluster
@@ -111,8 +120,7 @@ impl Job<'_> {
             .await
             .ok()?;
         let is_due = self.is_led() && jobs(&self.leader.store().read()).contains(self.due);
-        let breaks = self.cluster.is_chaos() && env.chance(BREAKS);
-        (is_due && self.host.has_agent() && !breaks).then_some(())
+        (is_due && self.host.has_agent()).then_some(())
     }
 
     fn off_site<T>(&self, work: impl FnOnce(&mut OffSite) -> T) -> T {
@@ -127,7 +135,17 @@ impl Job<'_> {
     async fn perform(&self) -> Option<BackupOutcome> {
         self.pause().await?;
         let snapshots = match &self.due.job {
-            BackupJob::Save { run, volumes, .. } => self.save(*run, volumes).await?,
+            BackupJob::Save {
+                run,
+                volumes,
+                max_freeze,
+            } => {
+                let group = BackupGroup {
+                    volumes: volumes.clone(),
+                    max_freeze: *max_freeze,
+                };
+                self.save(*run, group).await?
+            }
             BackupJob::SaveState { .. } | BackupJob::SaveImage { .. } => {
                 let store = self.leader.store().read();
                 Vec::from([self.off_site(|it| it.save_state(&store))])
@@ -154,30 +172,54 @@ impl Job<'_> {
         Some(BackupOutcome::of(snapshots))
     }
 
-    async fn save(&self, run: u64, group: &BTreeMap<String, VolumeId>) -> Option<Vec<Snapshot>> {
-        let freeze = |(name, id): (&String, &VolumeId)| {
-            let worker = lock(&self.host.worker);
-            let copy = worker.volumes.disk.copies.get(name)?;
-            (copy.stamp.as_ref()?.data() == Some(id)).then(|| copy.content.visible.clone())
-        };
-        let (frozen, time) = (
-            group.iter().map(freeze).collect::<Option<Vec<_>>>()?,
-            self.host.now(),
-        );
+    async fn save(&self, run: u64, group: BackupGroup) -> Option<Vec<Snapshot>> {
         let mut made = Vec::new();
-        for (volume, writes) in group.keys().cloned().zip(frozen) {
+        for snapshot in self.copy(group).await? {
             self.pause().await?;
-            let snapshot = Snapshot {
-                volume,
-                run,
-                time,
-                group: group.keys().cloned().collect(),
-                bytes: (writes.len() as u64) << 20,
-                ..Snapshot::default()
+            let writes = {
+                let worker = lock(&self.host.worker);
+                let copy = worker.volumes.disk.backup_copies.get(&snapshot.volume)?;
+                copy.visible.clone()
             };
-            made.push(self.off_site(|it| it.upload(snapshot, writes)));
+
+            let history = &mut *lock(&self.cluster.history.inner);
+            let promises = &mut history.scheduling.promises;
+            let verdict = promises
+                .standby
+                .check_frozen("a backup", &snapshot.volume, &writes);
+            made.push(
+                promises
+                    .backups
+                    .upload(Snapshot { run, ..snapshot }, writes),
+            );
+            history.record_verdict(verdict);
         }
         Some(made)
+    }
+
+    /// Has the keeper renew the local copies of a group.
+    async fn copy(&self, group: BackupGroup) -> Option<Vec<Snapshot>> {
+        let (request, incarnation) = {
+            let volumes = &mut lock(&self.host.worker).volumes;
+            let request = volumes.next_request();
+            volumes.step(Event::BackupRequested(request, group));
+            (request, volumes.incarnation)
+        };
+
+        loop {
+            let goes_on = self.wait().await.is_some();
+            let volumes = &mut lock(&self.host.worker).volumes;
+            if volumes.incarnation != incarnation {
+                return None;
+            }
+            if !goes_on {
+                volumes.step(Event::Withdrawn(request));
+                return None;
+            }
+            if let Some(copied) = volumes.agent.copied.remove(&request) {
+                return copied.ok();
+            }
+        }
     }
 
     async fn prune(

@@ -1,14 +1,14 @@
-//! Containers with volumes: they are admitted as by the agent's runner, and write while they run,
-//! with or without an agent.
+//! Containers with volumes: the keeper admits them, and they write while they run, with or without an
+//! agent.
 
 use swarm_agent_core::{
-    volumes::{self, NodeStep, Writer, must_wait, node_step},
+    volumes::{Writer, keeper::Event, must_wait},
     worker::{Action, Outcome},
 };
 use swarm_model::{
     id::TaskId,
     types::{Condition, ConditionKind, Task, TaskState},
-    volumes::{VolumeFact, mounted},
+    volumes::mounted,
 };
 
 use super::Volumes;
@@ -24,12 +24,11 @@ const STRAY_STOPS: u64 = 100;
 impl Volumes {
     /// Carries out a slow action of a task. `None` if it has not ended yet.
     pub(crate) fn act(&mut self, task: &Task, action: Action) -> Option<Outcome> {
-        let names: Vec<String> = mounted(task).into_iter().map(|it| it.name).collect();
         if action == Action::Shutdown {
             let runs = self.disk.mounts.iter().any(|mount| mount.task == task.id);
             return (!runs || self.env.chance(STOPS)).then_some(Outcome::Done);
         }
-        if let Err(refusal) = names.iter().try_for_each(|name| self.admit(name)) {
+        if let Err(refusal) = self.admit(task)? {
             return Some(Outcome::Failed(Condition::new(
                 ConditionKind::VolumeUnavailable,
                 refusal,
@@ -56,7 +55,7 @@ impl Volumes {
                 };
                 other.is_writable
                     && written.iter().any(|it| it.name == other.volume)
-                    && (self.assigned(&other.volume)).is_some_and(|it| must_wait(&it, own, writer))
+                    && (self.assigned(&other.volume)).is_some_and(|it| must_wait(it, own, writer))
             };
             if self.disk.mounts.iter().any(is_rival) {
                 return None;
@@ -74,35 +73,54 @@ impl Volumes {
         Some(Outcome::Done)
     }
 
-    /// Makes a volume ready for a container, or says why that must not mount it.
-    fn admit(&mut self, name: &str) -> Result<(), String> {
-        if let Some(volume) = self.assigned(name) {
-            let step = loop {
-                let step = node_step(&volume, &self.node, &self.disk.read(name));
-                if !self.apply(name, &step) {
-                    break step;
-                }
+    /// Asks the keeper to make the task's volumes ready. `None` until it has replied for all.
+    fn admit(&mut self, task: &Task) -> Option<Result<(), String>> {
+        let names: Vec<String> = mounted(task).into_iter().map(|mount| mount.name).collect();
+        let requests = self.agent.admissions.remove(&task.id).unwrap_or_else(|| {
+            let ask = |name: &String| {
+                let request = self.next_request();
+                self.step(Event::AdmissionRequested(request, name.clone()));
+                request
             };
-            if step == NodeStep::Report(VolumeFact::Present) {
-                self.report(&volume, VolumeFact::Present);
-            }
-            let step = volumes::admit(&volume, &self.node, &self.disk.read(name))?;
-            self.apply(name, &step);
+            names.iter().map(ask).collect()
+        });
+        self.work();
+
+        let admitted = &mut self.agent.admitted;
+        if !requests
+            .iter()
+            .all(|request| admitted.contains_key(request))
+        {
+            self.agent.admissions.insert(task.id.clone(), requests);
+            return None;
         }
+        let replies: Vec<_> = requests
+            .iter()
+            .filter_map(|request| admitted.remove(request))
+            .collect();
+        if let Some(refusal) = replies.into_iter().find_map(Result::err) {
+            return Some(Err(refusal));
+        }
+
         // The executor creates a missing volume, and refuses a sealed one.
-        let copy = self.disk.copies.entry(name.to_owned()).or_default();
-        if copy.is_sealed() {
-            return Err(format!("volume {name} is sealed"));
+        for name in names {
+            if self
+                .disk
+                .copies
+                .entry(name.clone())
+                .or_default()
+                .is_sealed()
+            {
+                return Some(Err(format!("volume {name} is sealed")));
+            }
         }
-        Ok(())
+        Some(Ok(()))
     }
 
-    /// Has the keepers of a task's volumes report again.
+    /// Has the keeper report again about a task's volumes.
     pub(crate) fn task_ended(&mut self, task: &Task) {
         for mount in mounted(task) {
-            if let Some(keeper) = self.keepers.get_mut(&mount.name) {
-                keeper.wake();
-            }
+            self.step(Event::TaskEnded(mount.name));
         }
     }
 

@@ -28,6 +28,20 @@ impl Copies {
             .insert(writes.clone());
     }
 
+    /// Checks that a copy has the state of its volume at some freeze.
+    pub(crate) fn check_frozen(
+        &self,
+        what: &str,
+        name: &str,
+        writes: &Writes,
+    ) -> Result<(), String> {
+        let states = self.frozen.get(name);
+        if states.is_some_and(|states| states.contains(writes)) {
+            return Ok(());
+        }
+        Err(format!("{what} is no state that volume {name} has had"))
+    }
+
     pub(crate) fn check(
         &mut self,
         acknowledged: &Acknowledged,
@@ -42,11 +56,7 @@ impl Copies {
             .map(|it| (&it.0, &it.1))
             .chain(complete.iter().copied())
         {
-            if !self.frozen.get(name).is_some_and(|it| it.contains(writes)) {
-                return Err(format!(
-                    "a standby copy is no state that volume {name} has had"
-                ));
-            }
+            self.check_frozen("a standby copy", name, writes)?;
             let copied = self.copied.entry(name.clone()).or_default();
             if !writes.is_subset(copied) {
                 count("standby copies");

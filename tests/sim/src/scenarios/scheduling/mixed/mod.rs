@@ -44,9 +44,6 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     spawn(watch_jobs(Arc::clone(cluster)));
     spawn(ingress::run(Arc::clone(cluster)));
     spawn(volumes::backups::run(Arc::clone(cluster)));
-    for host in &cluster.hosts {
-        spawn(volumes::standby::run(Arc::clone(cluster), host.id));
-    }
     stack::set_ingress_address(cluster).await?;
     Box::pin(sleeper::deploy(cluster)).await?;
     Box::pin(stack::deploy(cluster)).await?;

@@ -43,7 +43,7 @@ pub(super) struct Database {
     /// A stack file renames it from one to the other.
     pub(super) names: [&'static str; 2],
     policy: Option<&'static str>,
-    volume: &'static str,
+    volumes: &'static [&'static str],
     /// The most replicas that the operator asks for.
     pub(super) max_replicas: u64,
 }
@@ -52,19 +52,19 @@ pub(super) const DATABASES: [Database; 3] = [
     Database {
         names: ["m-db", "m-postgres"],
         policy: None,
-        volume: PLAIN,
+        volumes: &[PLAIN],
         max_replicas: 1,
     },
     Database {
         names: ["m-ledger", "m-books"],
         policy: Some("move"),
-        volume: "ledger",
+        volumes: &["ledger", "ledger-wal"],
         max_replicas: 2,
     },
     Database {
         names: ["m-shards", "m-parts"],
         policy: Some("keep"),
-        volume: "shard-{{.Task.Slot}}",
+        volumes: &["shard-{{.Task.Slot}}"],
         max_replicas: 2,
     },
 ];
@@ -97,7 +97,11 @@ impl Database {
             label(&mut spec, POLICY, policy);
             label(&mut spec, STANDBY, "@every 1m");
         }
-        spec.task.container.mounts.push(mount(self.volume, false));
+        for (position, volume) in self.volumes.iter().enumerate() {
+            let mut mount = mount(volume, false);
+            mount.target.push_str(&"-wal".repeat(position));
+            spec.task.container.mounts.push(mount);
+        }
         let action = if env.chance(500) {
             FailureAction::Rollback
         } else {
