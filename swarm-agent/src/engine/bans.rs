@@ -38,12 +38,8 @@ impl Bans for LocalHost {
         let mut swarm: Vec<BanShard> = lists.swarm.into_values().collect();
         let mut warnings = Vec::new();
         if self.member.membership().manager {
-            let manager = self.member.control();
-            match tokio::try_join!(manager.bans(), manager.nodes()) {
-                Ok((stored, nodes)) => {
-                    swarm = stored;
-                    warnings.extend(bans::unenforced_bans(&nodes));
-                }
+            match self.member.control().bans().await {
+                Ok(stored) => swarm = stored,
                 Err(error) => warnings.push(format!(
                     "showing the swarm's bans as this node has last got them: {error}"
                 )),
@@ -118,7 +114,7 @@ impl LocalHost {
             own.change(BanScope::Pending, change).await?;
             warnings.push(WITHOUT_QUORUM.to_owned());
         } else {
-            warnings.extend(stored?.warning);
+            stored?;
         }
         Ok(warnings)
     }

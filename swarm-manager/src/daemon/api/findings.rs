@@ -9,7 +9,6 @@ use crate::{clock::now, daemon::Running};
 /// A node with everything that only this manager sees, or that follows from other objects.
 pub(super) fn shown(store: &Store, running: &Running, node: Node) -> Node {
     let node = running.with_live_status(node).with_warnings();
-    let node = control::with_unenforced_bans(store, node, now());
     control::with_volume_moves(
         store,
         swarm_model::requests::with_port_conflicts(store, node),
