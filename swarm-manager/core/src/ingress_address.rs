@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use swarm_model::{
     constraint::Constraint,
-    feature_level,
     id::NodeId,
     labels::ingress_address::{addresses, constraints, hooks_count},
     limits::{is_forged_epoch, is_plausible_claim},
@@ -21,8 +20,7 @@ const SUCCESSORS: usize = 3;
 
 /// Makes the cluster's records follow its labels and its nodes.
 pub(crate) fn drive(draft: &mut Draft<'_>) {
-    let is_enabled = |it: &&Cluster| it.feature_level >= feature_level::INGRESS_ADDRESS;
-    let Some(cluster) = draft.cluster().filter(is_enabled) else {
+    let Some(cluster) = draft.cluster() else {
         return;
     };
     let labels = &cluster.spec.annotations.labels;
@@ -73,10 +71,6 @@ pub(crate) fn misfit(
             "reaches no other node",
         ),
         (
-            described.is_none_or(|it| it.feature_level < feature_level::INGRESS_ADDRESS),
-            "has too old an agent",
-        ),
-        (
             !constraints.iter().all(|it| it.matches(node)),
             "does not meet the ingress constraint",
         ),
@@ -107,9 +101,8 @@ fn uses_hooks(draft: &Draft<'_>, record: &AddressHolder, constraints: &[Constrai
     let reports: Vec<_> = reports.collect();
     // Otherwise the first node to report would decide.
     let is_awaited = |node: &Node| {
-        let level = node.description.as_ref().map(|it| it.feature_level);
         node.status.state != NodeState::Down
-            && level >= Some(feature_level::INGRESS_ADDRESS)
+            && node.description.is_some()
             && report(node, record).is_none()
     };
     let is_on_manager =
@@ -215,7 +208,6 @@ mod tests {
         let (address, mut cluster) = ([192, 0, 2, 10].into(), Cluster::default());
         let mut nodes = ["n1", "n2", "n3"].map(node);
         for node in nodes.iter_mut().map(described) {
-            node.feature_level = feature_level::CURRENT;
             node.findings.ingress.push(AddressReport {
                 address,
                 is_on_link: true,
@@ -225,7 +217,6 @@ mod tests {
         change(&mut nodes);
         let labels = [(ADDRESS, "192.0.2.10"), (CONSTRAINT, "node.hostname!=db")];
         cluster.spec.annotations.labels = labels.map(|it| (it.0.into(), it.1.into())).into();
-        cluster.feature_level = feature_level::CURRENT;
         cluster.holders.push(AddressHolder {
             address,
             node: id("n1"),

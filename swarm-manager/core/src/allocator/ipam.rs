@@ -52,16 +52,11 @@ fn free_subnet(cluster: &Cluster, taken: &[Subnet]) -> Option<Subnet> {
         .find_map(|pool| first_free(*pool, cluster.subnet_size, taken))
 }
 
-/// The ingress network has IPv6 as soon as all managers can store that.
-fn gains_ipv6(draft: &Draft<'_>, network: &Network) -> bool {
-    let has_level = |it: &Cluster| it.feature_level >= feature_level::IPV6;
-    network.spec.ingress && draft.cluster().is_some_and(has_level)
-}
-
 /// Whether [`allocate_network`] has something to give to a network.
-pub(crate) fn is_pending(draft: &Draft<'_>, network: &Network) -> bool {
+pub(crate) fn is_pending(network: &Network) -> bool {
     match network.allocation {
-        Some(found) => found.ipv6.is_none() && gains_ipv6(draft, network),
+        // Releases before 0.3.0 stored the ingress network without IPv6.
+        Some(found) => found.ipv6.is_none() && network.spec.ingress,
         None => !network.spec.is_configured_by_nodes() && !plugins::awaits_pool(network),
     }
 }
@@ -75,11 +70,11 @@ pub(crate) fn allocate_network(
         network: id.clone(),
     };
     let mut network = draft.network(id).cloned().ok_or_else(missing)?;
-    if !is_pending(draft, &network) {
+    if !is_pending(&network) {
         return Ok(());
     }
     let ipv6 =
-        (network.spec.ipv6.clone()).or_else(|| gains_ipv6(draft, &network).then(Default::default));
+        (network.spec.ipv6.clone()).or_else(|| network.spec.ingress.then(Default::default));
     let ipv6 = ipv6.map(|config| config.allocate(seed(id.as_str())));
     if let Some(allocation) = &mut network.allocation {
         allocation.ipv6 = ipv6;

@@ -21,7 +21,7 @@ use alloc::{boxed::Box, vec::Vec};
 use swarm_model::{
     autolock::SecretKey,
     backup_store::BackupStore,
-    feature_level, hash,
+    hash,
     id::{FileId, Random},
     labels::{
         backup::{self, Retention},
@@ -53,7 +53,6 @@ pub(crate) fn is_labelled(spec: &FileSpec) -> bool {
 
 /// The settings, while backups are on.
 pub(crate) fn settings(store: &Store) -> Option<Settings<'_>> {
-    (feature_level::of(store) >= feature_level::BACKUPS).then_some(())?;
     let mut secrets = store.current_files(FileKind::Secret);
     let secret = secrets.find(|it| is_labelled(&it.spec))?;
     let labels = &secret.spec.annotations.labels;

@@ -6,7 +6,6 @@ use core::net::IpAddr;
 use swarm_model::{
     ca::new_secret,
     error::{Code, ControlError},
-    feature_level,
     id::Random,
     labels::ingress_address::addresses,
     requests::TokenRotation,
@@ -58,7 +57,6 @@ pub fn update_cluster(
     sizes::cluster(&update.spec, Some(&cluster.spec))?;
     validate::cluster_spec(&update.spec)?;
     let before = &cluster.spec.annotations.labels;
-    feature_level::check_spellings(store, &update.spec.annotations.labels)?;
     super::volume::check_volume_policy(store, &update.spec.annotations.labels, Some(before))?;
     check_ingress_addresses(store, &update.spec.annotations.labels, before)?;
     let mut cluster = cluster.clone();
@@ -85,7 +83,7 @@ pub fn update_cluster(
     Ok(Transaction::new(now).put(Object::Cluster(cluster), version))
 }
 
-/// Refuses a new ingress address that an older release would ignore, or that a node has.
+/// Refuses a new ingress address that belongs to the ingress network or to a node.
 fn check_ingress_addresses(
     store: &Store,
     labels: &Labels,
@@ -93,7 +91,6 @@ fn check_ingress_addresses(
 ) -> Result<(), ControlError> {
     let [wanted, known] = [labels, before].map(|it| addresses(it).unwrap_or_default());
     for address in wanted.iter().filter(|it| !known.contains(it)) {
-        feature_level::check_all(store, "an ingress address", feature_level::INGRESS_ADDRESS)?;
         let ingress = store.ingress_network().and_then(|it| it.allocation);
         if matches!(address, IpAddr::V4(it) if ingress.is_some_and(|net| net.subnet.contains(*it)))
         {

@@ -4,7 +4,6 @@ use alloc::format;
 
 use swarm_model::{
     error::{Code, ControlError},
-    feature_level,
     store::{Object, Store, Transaction},
     time::Timestamp,
     types::Protocol,
@@ -21,11 +20,6 @@ pub fn change_data_path_port(
     let cluster = store.cluster();
     let cluster = cluster.ok_or_else(|| ControlError::new(Code::NotFound, "cluster not found"))?;
     validate::data_path_port(port)?;
-    feature_level::check_nodes(
-        store,
-        "a new data path port",
-        feature_level::NEW_DATA_PATH_PORT,
-    )?;
     let ports = |first: u16| first..=first.saturating_add(2);
     for port in ports(port).filter(|it| !ports(cluster.data_path_port).contains(it)) {
         let mut hosts = store.nodes().filter_map(|node| node.description.as_ref());

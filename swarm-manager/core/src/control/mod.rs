@@ -23,7 +23,7 @@ use swarm_model::{
 };
 
 pub use backups::{backup_report, change_backups, recover, take_backup_outcome};
-pub use ban::{change_bans, with_unenforced_bans};
+pub use ban::change_bans;
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, update_cluster};
 pub use data_path_port::change_data_path_port;

@@ -44,7 +44,6 @@ pub fn create_network(
     }
     sizes::object("network", &spec, None)?;
     validate::network_spec(&spec)?;
-    swarm_model::feature_level::check_spellings(store, &spec.annotations.labels)?;
     let name = &spec.annotations.name;
     if store.network_by_name(name).is_some() {
         return Err(ControlError::new(

@@ -1,16 +1,14 @@
 //! `service rebalance`: the moves that are to be expected, and the request for them.
 
-use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use swarm_model::{
     error::ControlError,
-    feature_level,
     id::ServiceId,
-    labels::rebalance::LABEL,
     requests::{RebalancePlan, find_service},
     store::{Draft, Store, Transaction},
     time::Timestamp,
-    types::{Labels, Service},
+    types::Service,
 };
 
 use crate::orchestrator::rebalance::preview;
@@ -21,7 +19,6 @@ pub fn preview_rebalance(
     references: &[String],
     now: Timestamp,
 ) -> Result<RebalancePlan, ControlError> {
-    check_level(store, "service rebalance")?;
     let mut services: BTreeMap<&ServiceId, &Service> = BTreeMap::new();
     for reference in references {
         let service = find_service(store, reference)?;
@@ -41,7 +38,6 @@ pub fn request_rebalance(
     ids: &[ServiceId],
     now: Timestamp,
 ) -> Result<(usize, Transaction), ControlError> {
-    check_level(store, "service rebalance")?;
     let mut draft = Draft::new(store, now);
     let mut taken = 0;
     while let Some(id) = ids.get(taken).filter(|_| !draft.is_full()) {
@@ -56,24 +52,4 @@ pub fn request_rebalance(
         }
     }
     Ok((taken, draft.into_transaction()))
-}
-
-/// Refuses a new label while managers of an earlier release would ignore it.
-pub(super) fn check_label(
-    store: &Store,
-    labels: &Labels,
-    own: Option<&ServiceId>,
-) -> Result<(), ControlError> {
-    let had_it = |service: &Service| service.spec.annotations.labels.contains_key(LABEL);
-    if !labels.contains_key(LABEL) || own.and_then(|id| store.service(id)).is_some_and(had_it) {
-        return Ok(());
-    }
-    check_level(store, &format!("label {LABEL}"))
-}
-
-fn check_level(store: &Store, what: &str) -> Result<(), ControlError> {
-    if feature_level::of(store) < feature_level::REBALANCE {
-        return Err(feature_level::not_yet(what, feature_level::REBALANCE));
-    }
-    Ok(())
 }

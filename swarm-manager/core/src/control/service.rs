@@ -7,13 +7,12 @@ use core::mem::discriminant;
 use swarm_model::{
     devices::HostAccess,
     error::{Code, ControlError, Reason},
-    feature_level,
     id::{Random, ServiceId},
-    labels::{self, node_wait, policy, sleep, traffic},
+    labels::{self, policy, sleep},
     requests::check_service_etc_files,
     store::{Object, ObjectId, Store, Transaction, check_references, overlap},
     time::Timestamp,
-    types::{FeatureLevel, JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, Version},
+    types::{JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, Version},
 };
 
 use super::{
@@ -173,53 +172,6 @@ fn check_schedule(spec: &ServiceSpec, now: Timestamp) -> Result<(), ControlError
         .map_err(|error| ControlError::new(Code::InvalidArgument, format!("{error}")))
 }
 
-/// Refuses labels that managers of an earlier release would accept without a check.
-fn check_labels(
-    store: &Store,
-    spec: &ServiceSpec,
-    own: Option<&ServiceId>,
-) -> Result<(), ControlError> {
-    const NEEDED: FeatureLevel = FeatureLevel(2);
-    let labels = &spec.annotations.labels;
-    if let Some(label) = feature_level::label_for_all_nodes(labels) {
-        feature_level::check_nodes(store, &format!("label {label}"), feature_level::POLICY)?;
-    }
-    let current = own.and_then(|id| store.service(id));
-    let current = current.map(|it| &it.spec.annotations.labels);
-    // An older node that has returned hinders no further update: the scheduler skips it.
-    if policy::has_domains(labels) && !current.is_some_and(policy::has_domains) {
-        feature_level::check_all(store, "a rule by DNS name", feature_level::EGRESS_DOMAINS)?;
-    }
-    if sleep::is_set(labels) && !current.is_some_and(sleep::is_set) {
-        let what = format!("label {}", sleep::AFTER);
-        feature_level::check_all(store, &what, feature_level::SLEEP)?;
-    }
-    if let Some(label) = HostAccess::of(&spec.task.container).label()
-        && feature_level::of(store) < feature_level::DEVICES
-    {
-        let what = format!("label {label}");
-        return Err(feature_level::not_yet(&what, feature_level::DEVICES));
-    }
-    if let Some(label) = labels::cron::any_label(labels)
-        && feature_level::of(store) < feature_level::CRON
-    {
-        let what = format!("label {label}");
-        return Err(feature_level::not_yet(&what, feature_level::CRON));
-    }
-    feature_level::check_spellings(store, labels)?;
-    feature_level::check_spellings(store, &spec.task.container.labels)?;
-    check_volume_policy(store, labels, current)?;
-    super::rebalance::check_label(store, labels, own)?;
-    let checked = traffic::labels(labels).into_keys();
-    let waits = labels.contains_key(node_wait::WAIT);
-    match checked.chain(waits.then(|| node_wait::WAIT.into())).next() {
-        Some(label) if feature_level::of(store) < NEEDED => {
-            Err(feature_level::not_yet(&format!("label {label}"), NEEDED))
-        }
-        Some(_) | None => Ok(()),
-    }
-}
-
 /// Checks the specification against other objects. All but the kind of the networks is checked
 /// again when the transaction is applied.
 fn check_needs(
@@ -229,10 +181,11 @@ fn check_needs(
 ) -> Result<(), ControlError> {
     check_references(store, spec, own)?;
     ports::check(store, spec, own)?;
-    check_labels(store, spec, own)?;
     let current = own.and_then(|id| store.service(id));
+    let current_labels = current.map(|service| &service.spec.annotations.labels);
+    check_volume_policy(store, &spec.annotations.labels, current_labels)?;
     validate::start_order::check(store, &spec.annotations, current)?;
-    validate::secret_env::check(store, spec, current)?;
+    validate::secret_env::check_contents(store, spec, None)?;
     validate::backups::check_service(store, spec)?;
     check_networks(store, spec)
 }

@@ -28,7 +28,6 @@ use crate::{
     testing::Cluster,
 };
 
-mod domains;
 mod files;
 mod lookup;
 mod secret_env;

@@ -6,7 +6,6 @@ use core::{net::IpAddr, time::Duration};
 
 use swarm_model::{
     error::{Code, ControlError},
-    feature_level,
     limits::{MAX_ITEMS, MAX_USER_LIFETIME, MAX_USERS},
     requests::Grant,
     store::{Object, ObjectId, Store, Transaction},
@@ -31,9 +30,6 @@ const SECONDS_PER_DAY: u64 = 24 * 3600;
 
 /// Refuses a user that cannot be created. It runs before the certificate is signed.
 pub fn check_user(store: &Store, spec: &UserSpec) -> Result<(), ControlError> {
-    if feature_level::of(store) < feature_level::USERS {
-        return Err(feature_level::not_yet("users", feature_level::USERS));
-    }
     check_spec(spec).map_err(|text| ControlError::new(Code::InvalidArgument, text))?;
     check_lifetime(spec.lifetime)?;
     spec.services.iter().try_for_each(|it| validate::name(it))?;
@@ -104,13 +100,12 @@ pub fn create_user(
     now: Timestamp,
 ) -> Result<Transaction, ControlError> {
     check_user(store, &spec)?;
-    let is_kept = feature_level::of(store) >= feature_level::PIPELINE_USERS;
     let user = User {
         meta: Meta::of_new_object(store.index()),
         expires_at: now + spec.lifetime,
         spec,
         fingerprint,
-        renewable_until: is_kept.then(|| now + MAX_USER_LIFETIME),
+        renewable_until: Some(now + MAX_USER_LIFETIME),
     };
     Ok(with_root(store, Some(root), now)?.create(Object::User(user)))
 }
@@ -222,8 +217,6 @@ pub fn server_names(store: &Store) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use alloc::vec;
-
-    use swarm_model::types::FeatureLevel;
 
     use super::*;
     use crate::{fixtures::service_spec, testing::Cluster as World};
@@ -358,12 +351,6 @@ mod tests {
             let refusal = check_user(&world.store, &wanted).unwrap_err().message;
             assert!(refusal.contains(reason), "{reason}: {refusal}");
         }
-        let mut cluster = world.store.cluster().unwrap().clone();
-        let version = cluster.meta.version;
-        cluster.feature_level = FeatureLevel(3);
-        world.commit(Transaction::new(world.now).put(Object::Cluster(cluster), version));
-        let refusal = check_user(&world.store, &spec("a")).unwrap_err().message;
-        assert!(refusal.contains("0.4.0 on every manager"), "{refusal}");
     }
 
     #[test]

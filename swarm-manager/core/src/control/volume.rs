@@ -5,11 +5,10 @@ use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use swarm_model::{
     agent_call::VolumePass,
     error::{Code, ControlError},
-    feature_level,
     id::{NodeId, Random, TaskId},
     labels::{
         self,
-        volume::{POLICY, STANDBY, WRITERS},
+        volume::{POLICY, STANDBY},
     },
     requests::{VolumeChange, find_node},
     store::{Draft, Store, Transaction},
@@ -24,7 +23,7 @@ use crate::{
     scheduler::Placements,
     standby,
     volume_moves::{Abort, Group, abort, moving_from, slots},
-    volumes::{begin_recheck, hostname, knows_homes, with_new_home},
+    volumes::{begin_recheck, hostname, with_new_home},
 };
 
 pub(super) fn refused(text: String) -> ControlError {
@@ -60,12 +59,6 @@ pub fn change_volume(
     now: Timestamp,
     rng: &mut dyn Random,
 ) -> Result<Transaction, ControlError> {
-    if feature_level::of(store) < feature_level::VOLUMES {
-        return Err(feature_level::not_yet(
-            "a volume's home",
-            feature_level::VOLUMES,
-        ));
-    }
     check_not_of_plugin(store, name)?;
     let mut draft = Draft::new(store, now);
     match change {
@@ -320,7 +313,7 @@ fn other_holders(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> BTreeSe
         .map(|reply| &reply.node)
         .chain(copies)
         .chain([&volume.node]);
-    let others = all.filter(|id| *id != chosen && draft.node(id).is_some_and(knows_homes));
+    let others = all.filter(|id| *id != chosen && draft.node(id).is_some());
     others.cloned().collect()
 }
 
@@ -345,11 +338,6 @@ fn adopted(
         )));
     }
     let host = hostname(draft, &node.id);
-    if is_empty && !knows_homes(node) {
-        return Err(refused(format!(
-            "the agent of {host} is too old: upgrade it"
-        )));
-    }
     let has_data =
         before.node == node.id && before.data != VolumeData::Missing && !before.is_unconfirmed();
     if has_data && is_empty && before.data != VolumeData::Empty {
@@ -438,35 +426,24 @@ pub fn other_home<'s>(store: &'s Store, caller: &NodeId, name: &str) -> Option<&
     (matters && volume.data == VolumeData::Present).then_some(&volume.hostname)
 }
 
-/// Refuses a new policy that a manager or an agent of an earlier release would ignore.
+/// Refuses a standby copy without a strict policy, if the label or the policy is new.
 pub(super) fn check_volume_policy(
     store: &Store,
     labels: &Labels,
     before: Option<&Labels>,
 ) -> Result<(), ControlError> {
-    if labels.contains_key(WRITERS) && before.is_none_or(|it| !it.contains_key(WRITERS)) {
-        let what = format!("label {WRITERS}");
-        feature_level::check_nodes(store, &what, feature_level::VOLUME_WRITERS)?;
-    }
-    let is_new = before.is_none_or(|before| before.get(POLICY) != labels.get(POLICY));
-    let has_standby = |it: &Labels| matches!(labels::volume::standby(it), Ok(Some(_)));
-    if has_standby(labels) && (is_new || !before.is_some_and(has_standby)) {
-        feature_level::check_all(store, &format!("label {STANDBY}"), feature_level::STANDBY)?;
-        if !labels::volume::policy(labels, store.cluster()).is_strict() {
-            let text = format!(
-                "label {STANDBY} needs the label {POLICY}=keep or move: without it, a task starts empty when its node is lost"
-            );
-            return Err(ControlError::new(Code::InvalidArgument, text));
-        }
-    }
-    if !is_new || !labels::volume::policy(labels, None).is_strict() {
+    let has_standby = |labels: &Labels| matches!(labels::volume::standby(labels), Ok(Some(_)));
+    let is_unchanged = before
+        .is_some_and(|before| has_standby(before) && before.get(POLICY) == labels.get(POLICY));
+    let is_strict = labels::volume::policy(labels, store.cluster()).is_strict();
+    if !has_standby(labels) || is_unchanged || is_strict {
         return Ok(());
     }
-    let what = format!("label {POLICY}");
-    if feature_level::of(store) < feature_level::VOLUMES {
-        return Err(feature_level::not_yet(&what, feature_level::VOLUMES));
-    }
-    feature_level::check_nodes(store, &what, feature_level::VOLUMES)
+
+    let text = format!(
+        "label {STANDBY} needs the label {POLICY}=keep or move: without it, a task starts empty when its node is lost"
+    );
+    Err(ControlError::new(Code::InvalidArgument, text))
 }
 
 /// Refuses to remove a node that has the only copy of a volume under a strict policy.

@@ -8,7 +8,6 @@ use swarm_model::{
         Assignment, EndpointInfo, FileInfo, Peer, ProtectedPort, ServiceInfo, VolumeInfo,
     },
     devices,
-    feature_level::SECRET_DRIVERS,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
     image_reference::ImageReference,
     labels::{in_force, in_force_for_agents, policy, policy_with_domains, traffic},
@@ -36,11 +35,7 @@ pub(super) fn tasks<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item =
 pub(super) fn files<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item = &'s StoredFile> {
     let live = store.tasks_of_node(node).filter(|task| is_live(task));
     let references = live.flat_map(|task| task.spec.container.files());
-    let files = references.filter_map(|(kind, reference)| store.file(kind, &reference.file));
-    // An agent that was downgraded must reject its task, and not start it with an empty file.
-    let description = store.node(node).and_then(|it| it.description.as_ref());
-    let knows_drivers = description.is_some_and(|it| it.feature_level >= SECRET_DRIVERS);
-    files.filter(move |file| knows_drivers || file.spec.driver.is_none())
+    references.filter_map(|(kind, reference)| store.file(kind, &reference.file))
 }
 
 /// A secret or config as a node gets it.
@@ -260,7 +255,7 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
     let health_unknown = serving && !draining && task.status.has(ConditionKind::HealthUnknown);
     let mode = task.endpoint.as_ref().map(|endpoint| endpoint.spec.mode);
     if mode == Some(EndpointMode::DnsRoundRobin) && serving && !draining {
-        // For the aliases that an update has taken from the service, and for agents of 0.2.0.
+        // For the aliases that an update has taken from the service.
         let mut attachments = task.attachments.iter();
         let here = attachments.find(|found| found.network == network.id);
         names.extend(

@@ -10,12 +10,11 @@ use alloc::{format, string::ToString as _, vec::Vec};
 use swarm_model::{
     assignments::{AttachRequest, WantedNetwork},
     error::{Code, ControlError},
-    feature_level,
     id::{NetworkId, NodeId},
     limits::MAX_ATTACHED_BYTES,
     requests::find_network_among,
     store::{Draft, Store, overlap, size_of},
-    types::{AttachedContainer, FeatureLevel, Network, NetworkAttachmentConfig, NodeState},
+    types::{AttachedContainer, Network, NetworkAttachmentConfig, NodeState},
 };
 
 use super::{Leader, session};
@@ -54,9 +53,8 @@ pub(super) fn decide(
         if node.status.state == NodeState::Down {
             return Err(ControlError::new(Code::Unavailable, "this node is down"));
         }
-        check(draft, request, size_of(&*containers))?;
-        let level = node.description.as_ref().map(|it| it.feature_level);
-        let wanted = find_networks(draft, request, level)?;
+        check(request, size_of(&*containers))?;
+        let wanted = find_networks(draft, request)?;
         let attached = AttachedContainer {
             id: request.container.clone(),
             names: request.names.clone(),
@@ -70,11 +68,7 @@ pub(super) fn decide(
 }
 
 /// `others` is the size of the node's other containers.
-fn check(draft: &Draft<'_>, request: &AttachRequest, others: usize) -> Result<(), ControlError> {
-    let needed = feature_level::ATTACHMENTS;
-    if draft.cluster().is_some_and(|it| it.feature_level < needed) {
-        return Err(feature_level::attachments_not_yet());
-    }
+fn check(request: &AttachRequest, others: usize) -> Result<(), ControlError> {
     let id = &request.container;
     let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     if id.len() != CONTAINER_ID || !id.bytes().all(is_digit) {
@@ -90,12 +84,10 @@ fn check(draft: &Draft<'_>, request: &AttachRequest, others: usize) -> Result<()
     Ok(())
 }
 
-/// The requested networks by their identifiers, each with its request. `level` is that of the
-/// node's agent.
+/// The requested networks by their identifiers, each with its request.
 fn find_networks<'r>(
     draft: &Draft<'_>,
     request: &'r AttachRequest,
-    level: Option<FeatureLevel>,
 ) -> Result<Vec<(NetworkAttachmentConfig, &'r WantedNetwork)>, ControlError> {
     let all: Vec<&Network> = draft.networks().collect();
     let (mut seen, mut found) = (Vec::new(), Vec::new());
@@ -105,7 +97,6 @@ fn find_networks<'r>(
             let text = format!("network {} not manually attachable", wanted.network);
             return Err(ControlError::new(Code::PermissionDenied, text));
         }
-        check_driver(network, level)?;
         check_beside(network, &seen)?;
         seen.push(network);
         let config = NetworkAttachmentConfig {
@@ -116,18 +107,6 @@ fn find_networks<'r>(
         found.push((config, wanted));
     }
     Ok(found)
-}
-
-/// An agent that does not know the driver would treat the network as an overlay network.
-fn check_driver(network: &Network, level: Option<FeatureLevel>) -> Result<(), ControlError> {
-    let (name, driver) = (&network.spec.annotations.name, &network.spec.driver);
-    let needed = feature_level::needed_for_driver(driver);
-    if level.is_some_and(|level| level < needed) {
-        let release = feature_level::release(needed);
-        let text = format!("the {driver} network {name} needs version {release} on this node");
-        return Err(ControlError::new(Code::FailedPrecondition, text));
-    }
-    Ok(())
 }
 
 /// Refuses a network that is named twice, and networks on which one address would mean two peers.

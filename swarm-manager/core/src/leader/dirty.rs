@@ -3,7 +3,6 @@
 
 use swarm_model::{
     id::{NodeId, ServiceId, TaskId},
-    labels::sleep,
     store::{ObjectId, Store, Touched},
     types::{ServiceMode, TaskState, VolumeData},
 };
@@ -38,14 +37,12 @@ impl Leader {
                 self.dirty.networks = true;
                 self.dirty.addresses = true;
                 self.tracker.clear();
-                // The swarm's labels are defaults for volumes, and a new level adopts them.
+                // The swarm's labels are defaults for volumes.
                 // A recovery holds tasks and cron jobs.
                 self.dirty.room = true;
-                let affected = store.services().filter(|it| {
-                    !it.spec.task.container.mounts.is_empty()
-                        || it.cron.is_some()
-                        || sleep::is_set(&it.spec.annotations.labels)
-                });
+                let affected = store
+                    .services()
+                    .filter(|it| !it.spec.task.container.mounts.is_empty() || it.cron.is_some());
                 self.dirty.services.extend(affected.map(|it| it.id.clone()));
             }
             ObjectId::Volume(name) => self.note_volume(store, name),
@@ -107,7 +104,7 @@ impl Leader {
     pub(super) fn note_node(&mut self, store: &Store, id: &NodeId) {
         self.dirty.nodes.insert(id.clone());
         self.dirty.room = true;
-        // An older node keeps them awake.
+        // A service that falls asleep awaits the reports of the nodes that are up.
         let sleepers = self.sleepers.services().cloned();
         self.dirty.services.extend(sleepers);
         for task in store.tasks_of_node(id) {

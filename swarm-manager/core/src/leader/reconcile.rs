@@ -126,9 +126,7 @@ impl Leader {
         if !self.dirty.networks {
             return;
         }
-        let pending = draft
-            .networks()
-            .filter(|network| is_pending(draft, network));
+        let pending = draft.networks().filter(|network| is_pending(network));
         // The ingress network comes first, so that it gets the first subnet and VNI.
         let mut pending: Vec<(bool, NetworkId)> = pending
             .map(|network| (!network.spec.ingress, network.id.clone()))

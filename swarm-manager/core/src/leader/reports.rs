@@ -9,11 +9,10 @@ use core::{net::IpAddr, time::Duration};
 use swarm_model::{
     assignments::AttachRequest,
     error::ControlError,
-    feature_level,
     id::{NodeId, TaskId},
     store::{Draft, Store, Transaction},
     time::Timestamp,
-    types::{Announcements, Node, NodeDescription, TaskStatus},
+    types::{Node, NodeDescription, TaskStatus},
     volumes::VolumeReport,
 };
 
@@ -210,7 +209,7 @@ impl Leader {
     }
 }
 
-/// The description as all managers can store it.
+/// The description within the limits of a report, and without the tunnel keys of other nodes.
 fn storable(
     draft: &Draft<'_>,
     node: &Node,
@@ -218,9 +217,6 @@ fn storable(
 ) -> Result<NodeDescription, ControlError> {
     let mut stored = report_limits::description(given)?;
     (stored.tunnel_keys).retain(|key| !claims::is_foreign_key(draft, node, key));
-    if (draft.cluster()).is_some_and(|it| it.feature_level < feature_level::ANNOUNCEMENTS) {
-        stored.announcements = Announcements::default();
-    }
     Ok(stored)
 }
 

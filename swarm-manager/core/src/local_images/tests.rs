@@ -10,8 +10,7 @@ use swarm_model::{
     },
     time::Timestamp,
     types::{
-        FeatureLevel, LocalImage, Node, NodeState, Platform, Role, Service, ServiceSpec, TaskSpec,
-        TaskState,
+        LocalImage, Node, NodeState, Platform, Role, Service, ServiceSpec, TaskSpec, TaskState,
     },
 };
 
@@ -122,13 +121,13 @@ fn a_services_image_stands_in_only_for_a_member_that_does_not_reply() {
 }
 
 #[test]
-fn no_node_is_asked_while_a_manager_is_older() {
+fn a_node_that_is_down_is_not_asked() {
     let mut nodes = nodes();
-    nodes[2].status.state = NodeState::Down;
-    nodes[3].description.as_mut().unwrap().feature_level = FeatureLevel(2);
-    assert_eq!(nodes_to_ask(&nodes), ["m1", "m2", "wa"].map(id::<NodeId>));
-    nodes[1].description.as_mut().unwrap().feature_level = FeatureLevel(2);
-    assert_eq!(nodes_to_ask(&nodes), []);
+    nodes[3].status.state = NodeState::Down;
+    let others: Vec<NodeId> = (nodes.iter().map(|node| node.id.clone()))
+        .filter(|node| *node != nodes[3].id)
+        .collect();
+    assert_eq!(nodes_to_ask(&nodes), others);
 }
 
 #[test]
@@ -268,12 +267,8 @@ fn a_task_waits_for_a_node_that_can_get_and_run_its_image() {
     let (mut swarm, task) = swarm(Some(build("wa", 1)));
     let state = |swarm: &Cluster| swarm.store.task(&task).unwrap().status.state;
     assert_eq!(state(&swarm), TaskState::Pending);
-    for (level, expected) in [(2, TaskState::Pending), (3, TaskState::Assigned)] {
-        swarm.edit_node("w1", |node| {
-            let description = node.description.as_mut().unwrap();
-            description.platform.architecture = "aarch64".into();
-            description.feature_level = FeatureLevel(level);
-        });
-        assert_eq!(state(&swarm), expected);
-    }
+    swarm.edit_node("w1", |node| {
+        node.description.as_mut().unwrap().platform.architecture = "aarch64".into();
+    });
+    assert_eq!(state(&swarm), TaskState::Assigned);
 }

@@ -4,7 +4,6 @@ use alloc::{collections::BTreeSet, format, string::ToString as _, vec::Vec};
 
 use swarm_model::{
     error::{Code, ControlError},
-    feature_level,
     id::{NodeId, TaskId},
     image_reference::ImageReference,
     local_images::is_well_formed,
@@ -64,10 +63,8 @@ impl<'a> Transfer<'a> {
     /// manager may say what a tag means.
     pub fn may_come_from(&self, source: &NodeId) -> bool {
         let is_trusted = self.reference.digest().is_some() || self.is_manager(source);
-        let serves = |node: &Node| {
-            let level = node.description.as_ref().map(|found| found.feature_level);
-            node.status.state != NodeState::Down && level >= Some(feature_level::LOCAL_IMAGES)
-        };
+        let serves =
+            |node: &Node| node.status.state != NodeState::Down && node.description.is_some();
         is_trusted && *source != self.caller && self.store.node(source).is_some_and(serves)
     }
 

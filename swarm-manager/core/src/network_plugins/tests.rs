@@ -9,10 +9,8 @@ use alloc::{
 use swarm_model::{
     agent_call::{PluginFailure, PluginFault},
     assignments::{Assignment, AssignmentKey, WantedNetwork},
-    feature_level,
     id::ServiceId,
-    store::{Object, Transaction},
-    types::{FeatureLevel, IpamConfig, Ipv6Config, NetworkSpec, TaskState},
+    types::{IpamConfig, Ipv6Config, NetworkSpec, TaskState},
 };
 
 use super::*;
@@ -433,25 +431,5 @@ fn what_plugins_cannot_have_is_refused_by_name() {
         let created = control::create_network(&cluster.store, spec, cluster.now, &mut cluster.rng);
         let refusal = created.unwrap_err().message;
         assert!(refusal.contains(text), "{refusal}");
-    }
-}
-
-#[test]
-fn plugins_wait_for_managers_and_nodes_that_know_them() {
-    let mut cluster = Cluster::new(&["n1"]);
-    let mut older = cluster.store.cluster().unwrap().clone();
-    let version = older.meta.version;
-    older.feature_level = FeatureLevel(3);
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(older), version));
-    for (driver, ipam) in [("weave", ""), ("overlay", "pools")] {
-        let mut network = Network::default();
-        (network.spec.driver, network.spec.ipam_driver) = (driver.into(), ipam.into());
-        assert_eq!(
-            feature_level::needed_for_network(&network.spec),
-            FeatureLevel(4)
-        );
-        let write = Transaction::new(cluster.now).create(Object::Network(network));
-        let refusal = feature_level::check_write(&cluster.store, &write).unwrap_err();
-        assert!(refusal.message.contains("version 0.4.0"), "{refusal:?}");
     }
 }

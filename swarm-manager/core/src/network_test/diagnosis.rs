@@ -52,8 +52,6 @@ enum Cause<'a> {
     NoTunnel,
     WireGuardBlocked,
     MeshFailed,
-    /// Lost bursts of replies, where the receiver's firewall sees them.
-    FilteredReplies,
     Offload,
     PacketLoss,
 }
@@ -99,9 +97,6 @@ impl<'a> Witness<'a> {
         }
         let mut lost = self.seen.lost_bursts.iter();
         let lost = lost.find(|it| (it.partner, ProbePath::Mesh) == (link.partner, link.path))?;
-        if lost.is_reply && self.member.filters_replies {
-            return Some((Cause::FilteredReplies, back));
-        }
         Some((Cause::Offload, if lost.is_reply { back } else { there }))
     }
 
@@ -243,7 +238,7 @@ impl Cause<'_> {
             Self::NoTunnel => "no-tunnel",
             Self::WireGuardBlocked => "wireguard-blocked",
             Self::MeshFailed => "mesh-failed",
-            Self::FilteredReplies | Self::Offload => OFFLOAD,
+            Self::Offload => OFFLOAD,
             Self::PacketLoss => PACKET_LOSS,
         }
     }
@@ -290,10 +285,6 @@ impl Cause<'_> {
             Self::MeshFailed => format!(
                 "The routing mesh fails {ways}, although the overlay works. See `swarm-manager \
                  drops`, and the first node's `ip rule`. A NIC's checksum offload can cause it too."
-            ),
-            Self::FilteredReplies => format!(
-                "Bursts of TCP through the routing mesh are lost {ways}. The receiver runs 0.5.0, \
-                 whose firewall must admit UDP port {port} on lo. Upgrade it, and test again."
             ),
             Self::Offload => format!(
                 "Bursts of TCP through the routing mesh are lost {ways}, although single packets \

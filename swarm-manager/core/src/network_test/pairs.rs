@@ -10,7 +10,6 @@ use core::net::IpAddr;
 
 use swarm_model::{
     agent_call::{PROBE_PORT, ProbePartner, ProbeRequest, UntestedNode},
-    feature_level,
     id::{NodeId, Random},
     store::Store,
     types::{Node, NodeState},
@@ -35,9 +34,6 @@ pub struct Member {
     pub(super) address: IpAddr,
     /// The address from which its agent reaches the managers.
     pub(super) session_address: Option<IpAddr>,
-    takes_bursts: bool,
-    /// Whether coalesced replies of the mesh pass its firewall, as they do in 0.5.0 alone.
-    pub(super) filters_replies: bool,
     pub request: ProbeRequest,
 }
 
@@ -123,7 +119,7 @@ impl NetworkTest {
                 number: *cursor,
                 address: member.address,
                 encrypts: member.request.encrypts,
-                takes_bursts: member.takes_bursts,
+                takes_bursts: true,
             });
         }
         for (own, member) in self.members.iter_mut().enumerate() {
@@ -149,20 +145,11 @@ fn candidate(node: &Node, name: &str) -> Result<Member, String> {
         let state = if is_down { "down" } else { "not ready" };
         return Err(format!("it is {state}"));
     };
-    if agent.feature_level < feature_level::NETWORK_TEST {
-        return Err(format!(
-            "it runs version {}, and the test needs {}",
-            feature_level::release(agent.feature_level),
-            feature_level::release(feature_level::NETWORK_TEST)
-        ));
-    }
     Ok(Member {
         node: node.id.clone(),
         name: name.into(),
         address,
         session_address: status.addr,
-        takes_bursts: agent.feature_level >= feature_level::TCP_BURSTS,
-        filters_replies: agent.feature_level == feature_level::COALESCED_REPLIES,
         request: ProbeRequest {
             encrypts: !agent.tunnel_keys.is_empty(),
             ..ProbeRequest::default()

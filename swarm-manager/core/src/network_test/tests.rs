@@ -20,7 +20,7 @@ use swarm_model::{
         CallFailure, LostBurst, NetworkTestReport, PROBE_PORT, ProbeObservations, ProbePath,
     },
     id::NodeId,
-    types::{FeatureLevel, NodeState, Protocol},
+    types::{NodeState, Protocol},
 };
 
 use super::{pairs::ALL_PAIRS_UP_TO, *};
@@ -131,26 +131,19 @@ fn a_path_that_loses_some_probes_fails_with_its_loss() {
 }
 
 #[test]
-fn lost_bursts_are_blamed_on_a_firewall_only_where_they_pass_one() {
-    for (level, is_reply, advice) in [
-        (5, true, "port 4789 on lo"),
-        (5, false, "NIC"),
-        (6, true, "NIC"),
-    ] {
-        let mut cluster = cluster(&["a", "b"]);
-        cluster.edit_node("n1x", |node| {
-            node.description.as_mut().unwrap().feature_level = FeatureLevel(level);
-        });
-        let test = of_swarm(&cluster);
+fn lost_bursts_are_blamed_on_the_nic_of_their_sender() {
+    for (is_reply, direction) in [(false, "from a to b"), (true, "from b to a")] {
+        let test = of_swarm(&cluster(&["a", "b"]));
         let mut outcomes = probe(&test, true, |_, _, _, _| true);
         let seen = seen_by(&test, &mut outcomes, "a").as_mut().unwrap();
         let partner = seen.links[0].partner;
         seen.lost_bursts.push(LostBurst { partner, is_reply });
+
         let found = report(&test, &outcomes).problems;
-        assert!(
-            found.len() == 1 && found[0].message.contains(advice),
-            "{found:?}"
-        );
+        assert_eq!(found.len(), 1, "{found:?}");
+        let message = &found[0].message;
+        assert!(message.contains(direction), "{message}");
+        assert!(message.contains("The sender's NIC"), "{message}");
     }
 }
 
@@ -239,9 +232,7 @@ fn an_address_is_blamed_only_if_the_node_connects_from_another_and_is_not_reache
 fn nodes_that_cannot_take_part_are_named_and_only_an_error_fails_the_test() {
     let mut cluster = cluster(&["a", "b", "c", "d", "e", "f"]);
     cluster.edit_node("n3x", |node| node.status.state = NodeState::Down);
-    cluster.edit_node("n4x", |node| {
-        node.description.as_mut().unwrap().feature_level = FeatureLevel(3);
-    });
+    cluster.edit_node("n4x", |node| node.status.data_path_addr = None);
     let test = of_swarm(&cluster);
     let mut outcomes = probe(&test, true, |_, to, _, _| to < "e");
     *seen_by(&test, &mut outcomes, "e") = Err(CallFailure::NotConnected);
@@ -251,7 +242,7 @@ fn nodes_that_cannot_take_part_are_named_and_only_an_error_fails_the_test() {
     let untested: Vec<_> = (untested.map(|it| format!("{}: {}", it.node, it.reason))).collect();
     let expected = [
         "c: it is down",
-        "d: it runs version 0.3.0, and the test needs 0.4.0",
+        "d: it is not ready",
         "e: its agent is not connected",
     ];
     assert_eq!(untested, expected);

@@ -13,7 +13,6 @@
 use alloc::string::String;
 
 use swarm_model::{
-    feature_level,
     rollout::is_task_dirty,
     store::Store,
     time::Timestamp,
@@ -160,7 +159,7 @@ fn with_spec(
         job_status: before.job_status.map(|job| JobStatus {
             iteration: Version(job.iteration.0.saturating_add(1)),
             last_execution: now,
-            is_rollback: rollback && feature_level::of(store) >= feature_level::START_ORDER,
+            is_rollback: rollback,
         }),
         ..before.clone()
     };

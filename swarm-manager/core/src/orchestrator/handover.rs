@@ -4,10 +4,7 @@
 
 use core::time::Duration;
 
-use swarm_model::{
-    feature_level::{self, PREPARE_BEFORE_STOP},
-    types::{Attachment, ConditionKind, Node, NodeState, Task, TaskState},
-};
+use swarm_model::types::{Attachment, ConditionKind, Node, NodeState, Task, TaskState};
 
 use super::{
     Context, Plan, restart,
@@ -24,8 +21,7 @@ pub(super) fn is_worth_keeping(context: Context<'_>, old: &Task) -> bool {
     let status = &old.status;
     // A node's own pool often has a single address, and the node would reject the new task.
     let has_local_address = !old.attachments.iter().all(Attachment::has_address);
-    feature_level::of(context.draft.base()) >= PREPARE_BEFORE_STOP
-        && status.state == TaskState::Running
+    status.state == TaskState::Running
         && !status.container.as_ref().is_some_and(|it| it.unhealthy)
         && !status.has(ConditionKind::ProcessGone)
         && restart::reachable(context, &old.node)

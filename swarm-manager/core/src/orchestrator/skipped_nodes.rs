@@ -6,7 +6,6 @@ use alloc::{format, vec::Vec};
 use swarm_model::{
     constraint::Constraint,
     devices::{HostAccess, Refusal},
-    feature_level,
     store::Draft,
     types::{Controller, Decision, Service},
 };
@@ -17,7 +16,7 @@ pub(super) fn record(draft: &mut Draft<'_>, service: &Service) {
     }
     let access = HostAccess::of(&service.spec.task.container);
     let is_plain = access.is_empty() && service.latest_decision(Controller::Devices).is_none();
-    if is_plain || (draft.cluster()).is_some_and(|it| it.feature_level < feature_level::DEVICES) {
+    if is_plain {
         return;
     }
     let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);

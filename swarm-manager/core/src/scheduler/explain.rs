@@ -9,7 +9,6 @@ use swarm_model::types::{Condition, ConditionKind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
     NotReady,
-    Version,
     Resources,
     Plugin,
     Constraints,
@@ -71,7 +70,6 @@ impl Reason {
         let nodes = if count == 1 { "node" } else { "nodes" };
         match self {
             Self::NotReady => format!("{count} {nodes} not available for new tasks"),
-            Self::Version => format!("too old a version of swarm-agent on {count} {nodes}"),
             Self::Resources => format!("insufficient resources on {count} {nodes}"),
             Self::Plugin => format!("missing plugin on {count} {nodes}"),
             Self::Constraints => {

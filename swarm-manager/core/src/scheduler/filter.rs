@@ -6,10 +6,9 @@ use alloc::{string::String, vec::Vec};
 use swarm_model::{
     constraint::Constraint,
     devices::{HostAccess, Refusal},
-    feature_level,
     id::ServiceId,
     store::Draft,
-    types::{Drivers, FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
+    types::{Drivers, GenericResource, Node, Platform, PortConfig, Resources, Task},
 };
 
 use super::{explain::Reason, overlap::Quantity, placements::Usage};
@@ -26,10 +25,9 @@ pub(super) struct Filters {
     image_platform: Option<Platform>,
     host_ports: Vec<PortConfig>,
     max_replicas: u64,
-    level: FeatureLevel,
 }
 
-/// The plugins that a task needs. For built-in drivers, the node's feature level is checked.
+/// The plugins that a task needs. Every node has the built-in drivers.
 fn plugins(task: &Task, draft: &Draft<'_>) -> Drivers {
     let container = &task.spec.container;
     Drivers {
@@ -56,23 +54,6 @@ fn missing_devices(node: &Node) -> &[String] {
 impl Filters {
     pub(super) fn new(task: &Task, draft: &Draft<'_>) -> Self {
         let placement = &task.spec.placement;
-        let networks = task.spec.networks.iter();
-        let networks = networks.filter_map(|wanted| draft.network(&wanted.network));
-        let levels = networks.map(|network| feature_level::needed_for_network(&network.spec));
-        let labels = draft
-            .service(&task.service)
-            .map(|it| &it.spec.annotations.labels);
-        let label = labels.and_then(feature_level::label_for_all_nodes);
-        let levels = levels.chain(label.map(|_| feature_level::POLICY));
-        let domains = labels.filter(|it| swarm_model::labels::policy::has_domains(it));
-        let levels = levels.chain(domains.map(|_| feature_level::EGRESS_DOMAINS));
-        // An older agent would let the task past the policies at an ingress address.
-        let holder = draft.cluster().and_then(|it| it.holders.first());
-        let levels = levels.chain(holder.map(|_| feature_level::PEER_ADDRESSES));
-        let files = task.spec.container.files();
-        let files = files.filter_map(|(kind, reference)| draft.file(kind, &reference.file));
-        let levels = levels.chain(files.map(|file| feature_level::needed_for_file(&file.spec)));
-        let network = levels.max().unwrap_or(feature_level::FIRST);
         Self {
             service: task.service.clone(),
             constraints: Constraint::parse_all(&placement.constraints),
@@ -84,9 +65,6 @@ impl Filters {
             image_platform: task.spec.local_image.as_ref().map(|it| it.platform.clone()),
             host_ports: super::placements::host_ports(task).cloned().collect(),
             max_replicas: placement.max_replicas,
-            level: feature_level::needed_on_node(&task.spec)
-                .max(network)
-                .max(feature_level::needed_for_logs(task.log_driver.as_ref())),
         }
     }
 
@@ -95,7 +73,6 @@ impl Filters {
         let devices = self.lacks_devices(node, usage);
         let checks = [
             (Reason::NotReady, node.accepts_tasks()),
-            (Reason::Version, self.is_known_to(node)),
             (Reason::Resources, self.fits(node, usage)),
             (Reason::Plugin, self.has_plugins(node)),
             (
@@ -164,12 +141,6 @@ impl Filters {
                 .claimed
                 .choose(&self.generic, generic_resources(node), &usage.overlap))
             .is_some()
-    }
-
-    /// Whether the node's agent knows everything that the task needs.
-    fn is_known_to(&self, node: &Node) -> bool {
-        let known = node.description.as_ref().map(|found| found.feature_level);
-        known.unwrap_or_default() >= self.level
     }
 
     fn has_plugins(&self, node: &Node) -> bool {

@@ -10,7 +10,6 @@ use alloc::{
 
 use swarm_model::{
     devices::exclusive,
-    feature_level,
     store::Draft,
     types::{Controller, Decision, GenericResource, Task},
 };
@@ -121,8 +120,7 @@ impl Claimed {
 /// Records which devices a task has got with its node.
 pub(super) fn record_devices(draft: &mut Draft<'_>, task: &Task) {
     let devices: Vec<&str> = exclusive(&task.generic_resources).collect();
-    let is_recorded = |level| level >= feature_level::DEVICES;
-    if !devices.is_empty() && (draft.cluster()).is_some_and(|it| is_recorded(it.feature_level)) {
+    if !devices.is_empty() {
         let (name, node) = (task.name(), hostname(draft, &task.node));
         let message = format!("{name} gets {} on {node}", devices.join(", "));
         let decision = Decision::done(Controller::Devices, "assign", message);

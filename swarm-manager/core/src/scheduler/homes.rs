@@ -149,7 +149,6 @@ pub(super) fn describe(reason: Reason, node: &Node) -> &'static str {
         (Reason::NotReady, _, Availability::Drain) => "is drained",
         (Reason::NotReady, _, Availability::Pause) => "is paused",
         (Reason::NotReady, _, Availability::Active) => "is not ready",
-        (Reason::Version, ..) => "has too old a version of swarm-agent",
         (Reason::Resources, ..) => "has insufficient resources",
         (Reason::Plugin, ..) => "lacks a plugin",
         (Reason::Constraints, ..) => "does not meet the constraints",

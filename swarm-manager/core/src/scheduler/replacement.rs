@@ -4,7 +4,6 @@
 use alloc::{borrow::Cow, collections::BTreeMap, vec::Vec};
 
 use swarm_model::{
-    feature_level::{self, PREPARE_BEFORE_STOP},
     id::{NodeId, TaskId},
     rollout::is_task_dirty,
     store::Draft,
@@ -14,10 +13,8 @@ use swarm_model::{
 use super::{Placements, explain::Reason, filter::Filters, placements::Usage};
 
 /// Whether the task will not start before the earlier ones of its slot have ended.
-fn is_held(draft: &Draft<'_>, task: &Task) -> bool {
-    task.desired_state == TaskState::Ready
-        && task.job_iteration.is_none()
-        && feature_level::of(draft.base()) >= PREPARE_BEFORE_STOP
+fn is_held(task: &Task) -> bool {
+    task.desired_state == TaskState::Ready && task.job_iteration.is_none()
 }
 
 fn replaces(draft: &Draft<'_>, new: &Task, old: &Task) -> bool {
@@ -39,11 +36,7 @@ pub(super) fn usage_for<'p>(
     node: &Node,
 ) -> Cow<'p, Usage> {
     let usage = placements.usage(&node.id);
-    // An older agent would give a host-mode port to either task.
-    let is_current =
-        (node.description.as_ref()).is_some_and(|it| it.feature_level >= PREPARE_BEFORE_STOP);
-    let may_share = is_held(draft, task) && (is_current || task.host_ports().next().is_none());
-    if !may_share
+    if !is_held(task)
         || !filters
             .check(node, usage)
             .is_err_and(Reason::is_lack_of_room)
@@ -63,12 +56,12 @@ impl Predecessors {
     /// The predecessors in the service of `group`. Empty unless a task of `group` is a replacement.
     pub(super) fn of(draft: &Draft<'_>, group: &[TaskId]) -> Self {
         let mut group = group.iter().filter_map(|id| draft.task(id));
-        let Some(first) = group.find(|it| is_held(draft, it) && it.start_after.is_zero()) else {
+        let Some(first) = group.find(|it| is_held(it) && it.start_after.is_zero()) else {
             return Self(Vec::new());
         };
         let tasks = || draft.tasks_of_service(&first.service);
         let held: BTreeMap<u64, &Task> = tasks()
-            .filter(|it| is_held(draft, it))
+            .filter(|it| is_held(it))
             .map(|it| (it.slot, it))
             .collect();
         let pairs = tasks().filter_map(|old| {
@@ -137,7 +130,7 @@ pub(super) fn fits_as_replacement(
     task: &Task,
     node: &Node,
 ) -> bool {
-    is_held(draft, task) && {
+    is_held(task) && {
         let filters = Filters::new(task, draft);
         filters
             .check(node, &usage_for(draft, placements, &filters, task, node))

@@ -5,9 +5,8 @@ use alloc::{string::String, vec::Vec};
 use swarm_model::{
     id::ServiceId,
     types::{
-        Availability, FileKind, GenericResource, Mount, MountKind, Platform, PublishMode,
-        Resources, ServiceMode, ServiceSpec, TaskState, VolumeDriver, VolumeMount,
-        resource_variables,
+        Availability, GenericResource, Mount, MountKind, Platform, PublishMode, Resources,
+        ServiceMode, ServiceSpec, TaskState, VolumeDriver, VolumeMount, resource_variables,
     },
 };
 
@@ -72,46 +71,6 @@ fn refusals_are_counted_by_reason_most_frequent_first() {
         cluster.commit(remove);
         cluster.settle();
     }
-}
-
-/// An agent of the first release would start the container without its secret.
-#[test]
-fn a_task_with_a_secret_waits_for_a_node_that_knows_secrets() {
-    let mut cluster = Cluster::new(&["n1"]);
-    let key = cluster.create_file(FileKind::Secret, "key");
-    cluster.edit_node("n1", |node| {
-        node.description.as_mut().unwrap().feature_level = swarm_model::feature_level::FIRST;
-    });
-    let spec = spec(1, |spec| spec.task.container.secrets.push(key));
-    let id = cluster.create(spec).unwrap();
-    let text = "no suitable node (too old a version of swarm-agent on 1 node)";
-    assert_eq!(waiting(&cluster, &id), [text]);
-    cluster.register("n1");
-    cluster.run();
-    assert_eq!(cluster.running(&id).len(), 1);
-}
-
-#[test]
-fn a_node_that_would_ignore_policies_at_the_ingress_address_gets_no_task() {
-    use swarm_model::{
-        labels::ingress_address::ADDRESS,
-        store::{Object, Transaction},
-        types::FeatureLevel,
-    };
-    let mut cluster = Cluster::new(&["n1", "n2"]);
-    let mut settings = cluster.store.cluster().unwrap().clone();
-    let labels = &mut settings.spec.annotations.labels;
-    labels.insert(ADDRESS.into(), "192.0.2.10".into());
-    let version = settings.meta.version;
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(settings), version));
-    for (name, level) in [("n1", 3), ("n2", 4)] {
-        cluster.edit_node(name, |node| {
-            node.description.as_mut().unwrap().feature_level = FeatureLevel(level);
-        });
-    }
-    cluster.settle();
-    let id = cluster.create(spec(2, |_| {})).unwrap();
-    assert_eq!(counts(&cluster, &id, &["n1", "n2"]), [0, 2]);
 }
 
 #[test]

@@ -1,13 +1,11 @@
-use alloc::{vec, vec::Vec};
+use alloc::vec;
 
 use serde_json::{Value, json};
 use swarm_model::{
     assignments::{Assignment, AssignmentKey, FileInfo},
-    feature_level,
-    store::{Object, Transaction},
     types::{
-        EndpointMode, FeatureLevel, FileData, FileReference, FileSpec, PortConfig, Protocol,
-        PublishMode, SecretDriver, ServiceSpec, TaskState,
+        EndpointMode, FileData, FileReference, FileSpec, PortConfig, Protocol, PublishMode,
+        SecretDriver, ServiceSpec, TaskState,
     },
 };
 
@@ -131,42 +129,18 @@ fn a_node_gets_only_the_values_of_its_own_live_tasks() {
 }
 
 #[test]
-fn secret_drivers_wait_for_managers_and_nodes_that_know_them() {
+fn a_node_gets_a_secret_with_a_driver_without_data() {
     let (mut cluster, key, spec) = swarm();
-    let downgrade = |cluster: &mut Cluster| {
-        cluster.edit_node("n1", |node| {
-            node.description.as_mut().unwrap().feature_level = FeatureLevel(3);
-        });
-    };
-    let assigned = |cluster: &Cluster| {
-        let all = assignments_for(&cluster.store, &id("n1"));
-        all.get(&AssignmentKey::File(key.clone())).cloned()
-    };
-    downgrade(&mut cluster);
-    let service = cluster.create(spec).unwrap();
-    let tasks = cluster.store.tasks_of_service(&service);
-    let errors: Vec<_> = tasks.map(|task| &task.status.err).collect();
-    let text = "no suitable node (too old a version of swarm-agent on 1 node)";
-    assert_eq!(errors, [text]);
-    cluster.register("n1");
+    cluster.create(spec).unwrap();
     cluster.run();
+
+    let assigned = assignments_for(&cluster.store, &id("n1"));
     let file = Assignment::File(FileInfo {
         id: key.clone(),
         has_driver: true,
         ..FileInfo::default()
     });
-    assert_eq!(assigned(&cluster), Some(file));
-    downgrade(&mut cluster);
-    assert_eq!(assigned(&cluster), None);
-
-    let mut older = cluster.store.cluster().unwrap().clone();
-    older.feature_level = FeatureLevel(3);
-    let version = older.meta.version;
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(older), version));
-    let secret = cluster.store.file(FileKind::Secret, &key).unwrap().clone();
-    let write = Transaction::new(cluster.now).create(Object::File(secret));
-    let refused = feature_level::check_write(&cluster.store, &write).unwrap_err();
-    assert!(refused.message.contains("version 0.4.0"), "{refused:?}");
+    assert_eq!(assigned.get(&AssignmentKey::File(key)), Some(&file));
 }
 
 #[test]

@@ -10,7 +10,6 @@ mod tests;
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
 use swarm_model::{
-    feature_level,
     id::NodeId,
     labels::{cron::Schedule, volume},
     limits::is_forged_epoch,
@@ -36,9 +35,6 @@ pub(crate) fn schedule(draft: &Draft<'_>, volume: &Volume) -> Option<(String, Sc
 
 /// Returns when to call it again even if nothing happens.
 pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Timestamp> {
-    draft
-        .cluster()
-        .filter(|it| it.feature_level >= feature_level::STANDBY)?;
     let (mut turns, mut busy) = (Vec::new(), BTreeSet::new());
     for volume in draft.volumes() {
         let (standby, label) = (volume.standby.as_ref(), schedule(draft, volume));

@@ -1,15 +1,22 @@
 //! Feature levels, in a cluster with a leader.
 
-use alloc::vec;
+use alloc::vec::Vec;
 
 use swarm_model::{
+    assignments::AssignmentKey,
     feature_level::*,
     store::{Object, Store, Transaction},
-    time::Timestamp,
-    types::{EndpointSpec, FeatureLevel, LogDriver, NetworkDriver},
+    types::{FeatureLevel, FileKind, NodeState, Task},
 };
 
-use crate::{fixtures::port, testing::Cluster as World};
+use crate::{
+    dispatch::assignments_for,
+    fixtures::{id, service_spec},
+    leader::Leader,
+    testing::Cluster as World,
+};
+
+const PREVIOUS: FeatureLevel = FeatureLevel(CURRENT.0 - 1);
 
 fn world(level: FeatureLevel) -> World {
     let mut world = World::new(&["n1"]);
@@ -61,89 +68,54 @@ fn a_state_of_a_later_release_is_not_read() {
     assert_eq!(check_state(&world(level).store), Err(TooNew { level }));
 }
 
-/// They would store such a label without a check, and their nodes would ignore it.
 #[test]
-fn labels_about_traffic_wait_for_the_last_manager_of_an_earlier_release() {
-    for (level, allowed) in [(FIRST, false), (CURRENT, true)] {
-        let mut world = world(level);
-        let mut spec = crate::fixtures::service_spec("web", 1);
-        let label = ("swarm.traffic.affinity".into(), "client-ip".into());
-        spec.annotations.labels.extend([label]);
-        spec.endpoint = Some(EndpointSpec {
-            ports: vec![port(8080, 80)],
-            ..EndpointSpec::default()
-        });
-        let created = world.create(spec).map_err(|error| error.message);
-        assert_eq!(created.is_ok(), allowed, "{level:?}: {created:?}");
-    }
-}
+fn a_new_feature_waits_for_every_manager_and_for_every_node_that_is_up() {
+    let check = |world: &World| {
+        check_all(&world.store, "a feature", CURRENT).map_err(|error| error.message)
+    };
+    let refusal = "a feature cannot be used yet: it needs version 0.7.0 on every manager, and some managers of this swarm are older";
+    assert_eq!(check(&world(PREVIOUS)), Err(refusal.into()));
 
-#[test]
-fn newer_log_options_wait_for_managers_and_nodes_that_know_them() {
-    let mut spec = crate::fixtures::service_spec("web", 1);
-    spec.task.log_driver = Some(LogDriver {
-        name: "json-file".into(),
-        options: [("mode".into(), "non-blocking".into())].into(),
+    let mut world = world(CURRENT);
+    assert_eq!(check(&world), Ok(()));
+
+    world.edit_node("n1", |node| {
+        node.description.as_mut().unwrap().feature_level = PREVIOUS;
     });
-    assert_eq!(needed_on_node(&spec.task), MORE_OPTIONS);
-    let service = Object::Service(alloc::boxed::Box::new(swarm_model::types::Service {
-        spec,
-        ..Default::default()
-    }));
-    let write = Transaction::new(Timestamp(1)).put(service, swarm_model::types::Version(0));
-    let refused = check_write(&world(FILES).store, &write)
-        .unwrap_err()
-        .message;
-    assert!(refused.contains("needs version 0.3.0"), "{refused}");
-    assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
+    let refusal =
+        "a feature cannot be used yet: it needs version 0.7.0 on every node, and n1 is older";
+    assert_eq!(check(&world), Err(refusal.into()));
+
+    world.edit_node("n1", |node| node.status.state = NodeState::Down);
+    assert_eq!(check(&world), Ok(()));
 }
 
+/// The store has the description of a node's last session, which may be of any release.
 #[test]
-fn ipvlan_waits_for_managers_and_nodes_that_know_it() {
-    let mut network = swarm_model::types::Network::default();
-    network.spec.driver = NetworkDriver::Ipvlan;
-    network.spec.ipv6 = Some(swarm_model::types::Ipv6Config::default());
-    assert_eq!(needed_for_network(&network.spec), IPVLAN);
-    let write = Transaction::new(Timestamp(1)).create(Object::Network(network));
-    let refused = check_write(&world(MACVLAN).store, &write)
-        .unwrap_err()
-        .message;
-    assert!(refused.contains("needs version 0.4.0"), "{refused}");
-    assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
-}
+fn a_node_with_an_old_stored_description_keeps_its_tasks_and_their_secrets() {
+    for level in FIRST.0..CURRENT.0 {
+        let mut world = World::new(&["n1", "n2"]);
+        let secret = world.create_file(FileKind::Secret, "key");
+        let file = AssignmentKey::File(secret.file.clone());
+        let mut spec = service_spec("web", 2);
+        spec.task.container.secrets.push(secret);
+        let web = world.create(spec).unwrap();
+        world.run();
+        let running =
+            |world: &World| -> Vec<Task> { world.running(&web).into_iter().cloned().collect() };
+        let before = running(&world);
 
-#[test]
-fn log_plugins_wait_for_managers_and_nodes_that_know_them() {
-    let driver = LogDriver {
-        name: "loki".into(),
-        ..LogDriver::default()
-    };
-    assert_eq!(needed_for_logs(Some(&driver)), LOG_PLUGINS);
-}
+        world.edit_node("n2", |node| {
+            node.description.as_mut().unwrap().feature_level = FeatureLevel(level);
+        });
+        world.silent.push(id("n2"));
+        world.leader = Leader::new(world.uptime, None);
+        world.register("n1");
+        world.run();
 
-#[test]
-fn log_collectors_wait_for_managers_and_nodes_that_know_them() {
-    let driver = LogDriver {
-        name: "fluentd".into(),
-        ..LogDriver::default()
-    };
-    let mut service = swarm_model::types::Service {
-        spec: crate::fixtures::service_spec("web", 1),
-        ..Default::default()
-    };
-    service.spec.task.log_driver = Some(driver.clone());
-    assert_eq!(needed_on_node(&service.spec.task), LOG_COLLECTORS);
-    // What needs only level 3 does not hide it.
-    let label = ("swarm.traffic.translate".into(), "packet".into());
-    service.spec.annotations.labels.extend([label]);
-    let mut cluster = swarm_model::types::Cluster::default();
-    cluster.spec.task_log_driver = Some(driver);
-    let service = Object::Service(alloc::boxed::Box::new(service));
-    for object in [service, Object::Cluster(cluster)] {
-        let write = Transaction::new(Timestamp(1)).put(object, swarm_model::types::Version(0));
-        let refused = check_write(&world(MORE_OPTIONS).store, &write).unwrap_err();
-        assert!(refused.message.contains("version 0.4.0"), "{refused:?}");
-        assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
+        assert_eq!(running(&world), before, "level {level}");
+        let assigned = assignments_for(&world.store, &id("n2"));
+        assert!(assigned.contains_key(&file), "level {level}");
     }
 }
 

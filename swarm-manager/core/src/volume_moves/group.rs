@@ -10,13 +10,12 @@ use core::time::Duration;
 
 use swarm_model::{
     constraint::Constraint,
-    feature_level,
     id::NodeId,
     labels,
     store::Draft,
     types::{
-        Availability, FeatureLevel, Labels, Node, NodeState, Service, Task, TaskState, Volume,
-        VolumeData, VolumeMove,
+        Availability, Labels, Node, NodeState, Service, Task, TaskState, Volume, VolumeData,
+        VolumeMove,
     },
     volumes::{followed, mounted, prototype},
 };
@@ -41,8 +40,6 @@ pub(crate) struct Group {
     pub(crate) volumes: Vec<Volume>,
     /// The tasks that the target will get.
     pub(crate) tasks: Vec<Task>,
-    /// The feature level that the agents at both ends need.
-    level: FeatureLevel,
 }
 
 /// The next task of each slot of a service. A service without tasks has one, because its volumes
@@ -120,7 +117,6 @@ impl Group {
         let group = Self::gather(draft, first, Purpose::Restore);
         Self {
             home: NodeId::default(),
-            level: feature_level::BACKUPS,
             ..group.unwrap_or_default()
         }
     }
@@ -154,11 +150,6 @@ impl Group {
             home: first.node.clone(),
             volumes: volumes.into_values().cloned().collect(),
             tasks,
-            level: if is_move {
-                feature_level::VOLUMES
-            } else {
-                feature_level::STANDBY
-            },
         })
     }
 
@@ -186,16 +177,12 @@ impl Group {
         placements: &Placements,
         target: &Node,
     ) -> Result<(), String> {
-        let home = draft.node(&self.home);
-        let architecture = |node: &Node| Some(node.description.as_ref()?.platform.clone());
-        let mut ends = [target].into_iter().chain(home);
-        let level = |node: &Node| Some(node.description.as_ref()?.feature_level);
-        if let Some(old) = ends.find(|node| level(node) < Some(self.level)) {
-            let name = hostname(draft, &old.id);
-            return Err(format!("the agent of {name} is too old: upgrade it"));
-        }
         let name = hostname(draft, &target.id);
-        if home.is_some_and(|it| architecture(it) != architecture(target)) {
+        let home = draft.node(&self.home);
+        if let Some(home) = home.and_then(|node| node.description.as_ref())
+            && let Some(described) = &target.description
+            && home.platform != described.platform
+        {
             return Err(format!("{name} has another CPU architecture"));
         }
         let has_other_data = |it: &&Volume| it.other_copy(&target.id).is_some();

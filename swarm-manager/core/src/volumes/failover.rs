@@ -9,14 +9,14 @@ use swarm_model::{
     store::Draft,
     time::Timestamp,
     types::{
-        Availability, Condition, ConditionKind, Service, Task, TaskState, UpdateState, Volume,
-        VolumeData, VolumeUser,
+        Availability, Condition, ConditionKind, Node, Service, Task, TaskState, UpdateState,
+        Volume, VolumeData, VolumeUser,
     },
     volumes::{followed, live_tasks},
 };
 
 use super::{
-    hostname, is_up, knows_homes,
+    hostname, is_up,
     placement::is_displaced,
     users::add_user,
     with_new_home,
@@ -102,7 +102,7 @@ pub(super) fn note_copy(draft: &Draft<'_>, volume: &mut Volume, task: &Task) {
 /// Whether no node has made the volume, or is about to.
 fn is_unused(draft: &Draft<'_>, volume: &Volume) -> bool {
     let home = draft.node(&volume.node);
-    let is_ready = home.is_some_and(|it| it.accepts_tasks() && knows_homes(it));
+    let is_ready = home.is_some_and(Node::accepts_tasks);
     let has_no_task = || {
         live_tasks(draft, &volume.node, &volume.name)
             .next()
@@ -230,9 +230,7 @@ fn fail_over(draft: &Draft<'_>, before: Volume, task: &Task, rng: &mut dyn Rando
     let (home, left) = (before.node.clone(), before.hostname.clone());
     let (aborted, message) = (before.aborted, before.message.clone());
     let mut volume = with_new_home(draft, before, &task.node, rng);
-    if draft.node(&task.node).is_some_and(knows_homes) {
-        volume.data = VolumeData::Chosen;
-    }
+    volume.data = VolumeData::Chosen;
     if draft.node(&home).is_some() {
         volume.add_other_copy(&home, true);
         for copy in volume.other_copies.iter_mut().filter(|it| it.node == home) {

@@ -38,12 +38,10 @@ use alloc::{
 };
 
 use swarm_model::{
-    feature_level,
     id::{NodeId, Random, VolumeId},
     store::Draft,
     time::Timestamp,
-    types::{MoveRetry, Node, NodeState, Volume, VolumeData},
-    volumes::is_enabled,
+    types::{MoveRetry, NodeState, Volume, VolumeData},
 };
 
 pub(crate) use failover::note_placed;
@@ -54,11 +52,6 @@ pub(crate) use reports::take_report;
 pub(crate) use search::{conclude_searches, is_searched};
 pub(crate) use users::follow_service;
 pub(crate) use writers::{instance_nodes, is_exclusive};
-
-/// Whether the node's agent takes part in searches and moves.
-pub(crate) fn knows_homes(node: &Node) -> bool {
-    node.description.as_ref().map(|it| it.feature_level) >= Some(feature_level::VOLUMES)
-}
 
 fn is_up(draft: &Draft<'_>, node: &NodeId) -> bool {
     (draft.node(node)).is_some_and(|it| it.status.state != NodeState::Down)

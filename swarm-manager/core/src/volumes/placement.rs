@@ -19,7 +19,7 @@ use swarm_model::{
 };
 
 use super::{
-    hostname, is_up, knows_homes, recheck, search,
+    hostname, is_up, recheck, search,
     writers::{self, has_instance, holder, wanted},
 };
 
@@ -260,7 +260,7 @@ fn neighbour<'d>(draft: &'d Draft<'_>, task: &Task) -> Option<(&'d Volume, &'d N
 }
 
 fn place(draft: &Draft<'_>, task: &Task, volume: &Volume, node: &Node, is_required: bool) -> Place {
-    let is_new = node.id == volume.node && volume.data == VolumeData::Expected && knows_homes(node);
+    let is_new = node.id == volume.node && volume.data == VolumeData::Expected;
     let is_back = volume.aborted > volume.arrived;
     let mut place = Place {
         data: format!("volume {}", volume.name),

@@ -4,7 +4,6 @@
 use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
-    feature_level,
     id::{NodeId, Random},
     store::Draft,
     types::{LaterCopy, Node, NodeState, Recheck, Volume, VolumeData},
@@ -95,12 +94,7 @@ pub(crate) fn conclude_rechecks(draft: &mut Draft<'_>, rng: &mut dyn Random) {
 
 fn next(draft: &Draft<'_>, mut volume: Volume, rng: &mut dyn Random) -> Volume {
     let mut recheck = volume.recheck.take().unwrap_or_default();
-    // The description in a backup may be from before an upgrade.
-    let can_reply = |node: &Node| {
-        let level = node.description.as_ref().map(|it| it.feature_level);
-        node.status.state != NodeState::Ready || level >= Some(feature_level::VOLUME_WRITERS)
-    };
-    (recheck.nodes).retain(|id| draft.node(id).is_some_and(can_reply));
+    (recheck.nodes).retain(|id| draft.node(id).is_some());
     (recheck.later).retain(|copy| copy.is_superseded || draft.node(&copy.node).is_some());
     let is_complete = awaited(draft, &recheck).next().is_none();
     if !recheck.is_decided && is_complete && latest(&recheck).is_none_or(|it| !it.is_superseded) {

@@ -12,7 +12,7 @@ use swarm_model::{
     types::{NodeState, Task, Volume},
 };
 
-use super::{epoch_at, hostname, knows_homes, raise_epoch};
+use super::{epoch_at, hostname, raise_epoch};
 
 /// The nodes of the swarm that have replied with a copy.
 pub(super) fn copies<'v>(draft: &Draft<'_>, volume: &'v Volume) -> Vec<&'v NodeId> {
@@ -27,7 +27,6 @@ pub(super) fn is_complete(draft: &Draft<'_>, volume: &Volume) -> bool {
     let is_strict = volume.policy().is_strict();
     draft.nodes().all(|node| {
         node.status.state == NodeState::Down
-            || (node.description.is_some() && !knows_homes(node))
             || (node.is_awaited() && !is_strict)
             || (volume.search)
                 .binary_search_by(|reply| reply.node.cmp(&node.id))

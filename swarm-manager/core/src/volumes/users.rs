@@ -50,9 +50,6 @@ pub(crate) fn follow_service(
     id: &ServiceId,
     rng: &mut dyn Random,
 ) -> Option<Timestamp> {
-    if !super::is_enabled(draft) {
-        return None;
-    }
     remember_slot_nodes(draft, id);
     let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
     let service = draft.service(id).filter(has_mounts);

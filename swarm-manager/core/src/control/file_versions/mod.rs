@@ -6,11 +6,8 @@ mod rotation;
 #[cfg(test)]
 mod tests;
 
-use alloc::format;
-
 use swarm_model::{
     error::ControlError,
-    feature_level::{self, FILE_VERSIONS},
     id::{FileId, Random},
     store::{Object, Store, Transaction},
     time::Timestamp,
@@ -58,10 +55,6 @@ fn replace(
     rng: &mut dyn Random,
 ) -> Result<(FileId, Transaction), ControlError> {
     let kind = current.kind;
-    if feature_level::of(store) < FILE_VERSIONS {
-        let what = format!("new content for {} {}", kind.name(), spec.annotations.name);
-        return Err(feature_level::not_yet(&what, FILE_VERSIONS));
-    }
     let before = Some(&current.spec.annotations);
     sizes::object(kind.name(), &spec.annotations, before)?;
     validate::file_spec(kind, &spec)?;

@@ -1,6 +1,6 @@
 //! New content through a stack and by hand, rollbacks, and the removal of versions.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
@@ -9,8 +9,8 @@ use swarm_model::{
     requests::{Rotation, find_file},
     store::StoreError,
     types::{
-        FailureAction, FeatureLevel, FileReference, SecretDriver, ServiceMode, ServiceSpec, Task,
-        TaskState, UpdateConfig, UpdateState,
+        FailureAction, FileReference, SecretDriver, ServiceMode, ServiceSpec, Task, TaskState,
+        UpdateConfig, UpdateState,
     },
 };
 
@@ -365,20 +365,4 @@ fn removing_a_secret_removes_its_versions_unless_a_service_uses_one() {
     cluster.update(&web, |spec| spec.task.container.secrets.clear());
     cluster.commit(remove_file(&cluster.store, SECRET, &three, cluster.now).unwrap());
     assert_eq!(cluster.store.files().count(), 0);
-}
-
-#[test]
-fn new_content_waits_for_managers_that_know_versions() {
-    let mut cluster = swarm();
-    let (_, early) = decide(&mut cluster, "two").unwrap();
-    let mut older = cluster.store.cluster().unwrap().clone();
-    older.feature_level = FeatureLevel(3);
-    let version = older.meta.version;
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(older), version));
-    assert!(feature_level::check_write(&cluster.store, &early).is_err());
-    let deployed = deploy(&mut cluster, &of_stack("st", "two")).unwrap_err();
-    for refused in [deployed, decide(&mut cluster, "two").unwrap_err()] {
-        let text = "new content for secret key cannot be used yet: it needs version 0.4.0";
-        assert!(refused.starts_with(text), "{refused}");
-    }
 }

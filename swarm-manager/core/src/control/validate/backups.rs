@@ -5,7 +5,6 @@ use alloc::format;
 use swarm_model::{
     backup_store::BackupStore,
     error::ControlError,
-    feature_level,
     labels::backup::SCHEDULE,
     store::Store,
     types::{FileKind, FileSpec, ServiceSpec},
@@ -29,7 +28,6 @@ pub(in crate::control) fn check_file(
             "label {SCHEDULE} needs a secret without a template or a driver"
         )));
     }
-    feature_level::check_all(store, &format!("label {SCHEDULE}"), feature_level::BACKUPS)?;
     BackupStore::parse(spec.data.bytes())
         .map_err(|error| invalid(format!("cannot use secret {name} for backups: {error}")))?;
     let mut others = store.current_files(kind).map(|it| &it.spec);

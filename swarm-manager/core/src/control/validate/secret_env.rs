@@ -2,31 +2,16 @@
 
 use swarm_model::{
     error::ControlError,
-    feature_level::{self, SECRET_ENV},
     id::FileId,
     spec_templates::{
         check_secret_env,
         secret_env::{PLACEHOLDER, is_used},
     },
     store::Store,
-    types::{FileData, FileKind, Service, ServiceSpec},
+    types::{FileData, FileKind, ServiceSpec},
 };
 
 use super::invalid;
-
-/// `current` is the service before an update. If it has such variables already, an older node that
-/// has returned does not hinder the update: the scheduler skips that node.
-pub(in crate::control) fn check(
-    store: &Store,
-    spec: &ServiceSpec,
-    current: Option<&Service>,
-) -> Result<(), ControlError> {
-    if is_used(&spec.task.container) && !current.is_some_and(|it| is_used(&it.spec.task.container))
-    {
-        feature_level::check_all(store, "a secret in an environment variable", SECRET_ENV)?;
-    }
-    check_contents(store, spec, None)
-}
 
 /// `new` is a version of a secret that the store does not have yet. The content of a plugin's secret
 /// and of a template is known only on the node.

@@ -4,7 +4,6 @@ use alloc::format;
 
 use swarm_model::{
     error::ControlError,
-    feature_level::{self, START_ORDER},
     labels::start::{self, AFTER, PREFIX},
     store::{Store, check_start_cycles},
     types::{Annotations, Service},
@@ -19,12 +18,8 @@ pub(in crate::control) fn check(
     own: &Annotations,
     current: Option<&Service>,
 ) -> Result<(), ControlError> {
-    let Some(label) = own.labels.keys().find(|name| name.starts_with(PREFIX)) else {
+    if !own.labels.keys().any(|name| name.starts_with(PREFIX)) {
         return Ok(());
-    };
-    if feature_level::of(store) < START_ORDER {
-        let what = format!("label {label}");
-        return Err(feature_level::not_yet(&what, START_ORDER));
     }
     check_start_cycles(store.cluster(), |name| store.service_by_name(name), own)?;
     // What another service has become since then must not prevent scaling.

@@ -189,8 +189,8 @@ impl<T: Clone + PartialEq> Feed<T> {
 
     fn note_peer(&mut self, store: &Store, id: &NodeId) {
         let mut peer = store.node(id).and_then(|node| view::peer(store, node));
-        // An agent of 0.4.0 would take an ingress address for an outside one, and let its tasks
-        // past the policies of the ports there.
+        // Agents count an ingress address among the nodes' addresses when they check a ban, and when
+        // they explain a verdict.
         if let Some(peer) = &mut peer {
             let held = self.holders.iter().filter(|it| it.rank(id).is_some());
             peer.addresses.extend(held.map(|it| it.address));

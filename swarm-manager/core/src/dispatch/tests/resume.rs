@@ -131,7 +131,6 @@ fn the_same_index_of_another_history_gets_a_snapshot() {
     assert!(level.connect(&mut feed, &restored.store).snapshot);
 }
 
-/// Managers of 0.3.0 send none.
 #[test]
 fn a_delta_without_a_digest_is_followed_by_a_snapshot() {
     let store = published_and_private().store;

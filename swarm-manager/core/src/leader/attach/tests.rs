@@ -4,8 +4,7 @@ use core::net::Ipv4Addr;
 use swarm_agent_core::datapath::{names, standalone_names};
 use swarm_model::{
     assignments::{Assignment, AssignmentKey, WantedNetwork, corrections},
-    store::{Object, Transaction},
-    types::{Availability, FeatureLevel, IpamConfig, NetworkDriver, NetworkSpec, TaskState},
+    types::{Availability, IpamConfig, NetworkDriver, NetworkSpec, TaskState},
 };
 
 use super::*;
@@ -135,21 +134,6 @@ fn a_refused_request_changes_nothing() {
 }
 
 #[test]
-fn attachments_and_macvlan_wait_for_the_last_manager_of_an_earlier_release() {
-    let (mut cluster, _) = world();
-    let mut old = cluster.store.cluster().unwrap().clone();
-    old.feature_level = FeatureLevel(2);
-    let version = old.meta.version;
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(old), version));
-    let refused = send(&mut cluster, "n2", request("a", &[("app", None)])).unwrap_err();
-    assert!(refused.contains("needs version 0.3.0"), "{refused}");
-    let mut lan = Network::default();
-    lan.spec.driver = NetworkDriver::Macvlan;
-    let write = Transaction::new(cluster.now).create(Object::Network(lan));
-    assert!(feature_level::check_write(&cluster.store, &write).is_err());
-}
-
-#[test]
 fn a_network_can_be_removed_once_its_containers_have_gone_with_their_nodes() {
     let (mut cluster, app) = world();
     cluster.settle();
@@ -274,7 +258,7 @@ fn on_macvlan_a_service_has_no_vip_and_nodes_allocate_from_their_configuration()
 }
 
 #[test]
-fn ipvlan_has_no_vip_no_policy_and_no_container_of_an_older_agent() {
+fn ipvlan_has_no_vip_and_no_policy() {
     let mut cluster = Cluster::new(&["n1"]);
     let lan = create(&mut cluster, "lan", |spec| {
         subnet(spec);
@@ -294,14 +278,6 @@ fn ipvlan_has_no_vip_no_policy_and_no_container_of_an_older_agent() {
     cluster.run();
     assert_eq!(held(&cluster, &lan), [128]);
     send(&mut cluster, "n1", request("a", &[("lan", None)])).unwrap();
-    cluster.edit_node("n1", |node| {
-        node.description.as_mut().unwrap().feature_level = FeatureLevel(3);
-    });
-    let refused = send(&mut cluster, "n1", request("b", &[("lan", None)])).unwrap_err();
-    assert_eq!(
-        refused,
-        "the ipvlan network lan needs version 0.4.0 on this node"
-    );
 }
 
 #[test]

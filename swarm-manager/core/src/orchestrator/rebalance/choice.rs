@@ -25,7 +25,7 @@ use alloc::{
 use core::cmp::Reverse;
 
 use swarm_model::{
-    constraint, feature_level,
+    constraint,
     id::{NodeId, ServiceId, TaskId},
     labels::rebalance::obstacle,
     limits::MAX_PREFERENCES,
@@ -199,16 +199,6 @@ impl Replicas {
         };
         if counted(draft, service).any(has_volume) {
             return Err(Stay::new("its image declares a volume", false));
-        }
-        let is_unreported = |task: &Task| {
-            let description = draft
-                .node(&task.node)
-                .and_then(|it| it.description.as_ref());
-            description.is_some_and(|it| it.feature_level < feature_level::REBALANCE)
-        };
-        if counted(draft, service).any(is_unreported) {
-            let reason = "a node of its tasks is too old to report their volumes";
-            return Err(Stay::new(reason, false));
         }
         if is_updating(service) || service.start_hold.is_some() {
             return Err(Stay::new("its update is not finished", true));

@@ -7,7 +7,6 @@ use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
-    feature_level,
     id::{NodeId, Random, ServiceId},
     labels::rebalance::is_auto,
     store::{Draft, Transaction},
@@ -94,9 +93,6 @@ impl Rebalancer {
         placements: &Placements,
         uptime: Duration,
     ) -> Vec<(ServiceId, Finding)> {
-        if draft.cluster().map(|it| it.feature_level) < Some(feature_level::REBALANCE) {
-            return Vec::new();
-        }
         let world = World {
             draft,
             placements,

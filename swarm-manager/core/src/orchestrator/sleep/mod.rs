@@ -12,7 +12,6 @@ use core::time::Duration;
 
 use swarm_model::{
     assignments::Activity,
-    feature_level,
     id::{NodeId, ServiceId},
     labels::sleep,
     store::{Draft, Store},
@@ -97,8 +96,7 @@ fn idle_time(store: &Store, service: &Service) -> Option<Duration> {
     let mut networks = (spec.task.networks.iter()).filter_map(|it| store.network(&it.network));
     let can_sleep = sleep::check(spec).is_ok()
         && spec.mode != ServiceMode::Replicated { replicas: 0 }
-        && !networks.any(|it| it.spec.driver.bypasses_data_path())
-        && feature_level::of(store) >= feature_level::SLEEP;
+        && !networks.any(|it| it.spec.driver.bypasses_data_path());
     can_sleep.then_some(after)
 }
 

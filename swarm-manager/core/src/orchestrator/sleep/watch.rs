@@ -6,7 +6,6 @@ use core::time::Duration;
 
 use swarm_model::{
     assignments::Activity,
-    feature_level,
     id::NodeId,
     limits::sanitize,
     store::Draft,
@@ -140,13 +139,7 @@ impl Watch {
         };
         self.phase.take_if(|it| it.0 != status.serial);
         let began = self.phase.get_or_insert((status.serial, uptime)).1;
-        let need = if is_awaited {
-            Some("a rollout that waits for it")
-        } else if feature_level::check_nodes(draft.base(), "", feature_level::SLEEP).is_err() {
-            Some("a node that is older than 0.6.0")
-        } else {
-            None
-        };
+        let need = is_awaited.then_some("a rollout that waits for it");
         let is_settled = need.is_none() && is_settled(draft, service);
         if !(core::mem::replace(&mut self.was_settled, is_settled) && is_settled) {
             self.active_at = uptime;

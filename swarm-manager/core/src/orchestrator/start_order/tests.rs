@@ -10,12 +10,11 @@ use swarm_model::{
         in_force_for_agents,
         start::{AFTER, RELEASE},
     },
-    store::{Capacity, Object, Store, Transaction},
+    store::{Capacity, Store, Transaction},
     time::Timestamp,
     types::{
-        Availability, FailureAction, FeatureLevel, FileKind, Labels, Outcome, RestartCondition,
-        RestartPolicy, STACK_LABEL, ServiceMode, ServiceSpec, Task, TaskState, UpdateConfig,
-        UpdateState,
+        Availability, FailureAction, FileKind, Labels, Outcome, RestartCondition, RestartPolicy,
+        STACK_LABEL, ServiceMode, ServiceSpec, Task, TaskState, UpdateConfig, UpdateState,
     },
 };
 
@@ -311,14 +310,9 @@ fn an_update_that_waits_replaces_restrictions_but_drops_none() {
         (80, &NARROWER, &NARROWER),
         (81, &NARROWER[1..], &[POLICY, LIST, NARROWER[1]]),
     ] {
-        let (mut cluster, migrate, app) = held(|cluster, spec| {
+        let (mut cluster, migrate, app) = held(|_, spec| {
             spec.endpoint = Some(publish(&[port(80, 80)]));
             spec.annotations.labels.extend(owned(&[POLICY, LIST]));
-            for node in ["n1", "n2"] {
-                cluster.edit_node(node, |node| {
-                    node.description.as_mut().unwrap().feature_level = FeatureLevel(4);
-                });
-            }
         });
         cluster.update(&app, |spec| {
             *spec = member("app", "migrate:completed");
@@ -420,7 +414,7 @@ fn a_cycle_is_refused_in_a_request_in_a_race_and_in_a_rollback() {
 }
 
 #[test]
-fn a_condition_that_cannot_be_met_and_an_older_manager_are_refused_by_name() {
+fn a_condition_that_cannot_be_met_is_refused_by_name() {
     let mut cluster = swarm();
     cluster.create(member("db", "")).unwrap();
     cluster.create(job("migrate", "")).unwrap();
@@ -435,13 +429,6 @@ fn a_condition_that_cannot_be_met_and_an_older_manager_are_refused_by_name() {
         let text = cluster.create(member("app", after)).unwrap_err().message;
         assert!(text.contains(&format!("{after}: {expected}")), "{text}");
     }
-    let mut older = cluster.store.cluster().unwrap().clone();
-    older.feature_level = FeatureLevel(3);
-    let version = older.meta.version;
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(older), version));
-    let refusal = cluster.create(member("app", "db:healthy")).unwrap_err();
-    let expected = "label swarm.start.after cannot be used yet";
-    assert!(refusal.message.starts_with(expected), "{refusal}");
 }
 
 /// The message of the rollout's failure, which clients see as a paused update.

@@ -2,11 +2,7 @@
 
 use swarm_model::{
     devices::{DEVICES, PRIVILEGED, exclusive},
-    store::{Object, Transaction},
-    types::{
-        Controller, DeviceOffer, FeatureLevel, GenericResource, NodeDescription, Outcome,
-        ServiceSpec,
-    },
+    types::{Controller, DeviceOffer, GenericResource, NodeDescription, Outcome, ServiceSpec},
 };
 
 use super::*;
@@ -53,15 +49,12 @@ fn reason(cluster: &Cluster, service: &ServiceId) -> String {
 
 #[test]
 fn a_task_waits_for_a_node_that_allows_and_has_its_device() {
-    let mut cluster = Cluster::new(&["n1", "n2", "n3"]);
+    let mut cluster = Cluster::new(&["n1", "n2"]);
     offer(&mut cluster, "n2", &[FUSE], &[FUSE]);
-    offer(&mut cluster, "n3", &[FUSE], &[]);
-    describe(&mut cluster, "n3", |it| it.feature_level = FeatureLevel(3));
     let web = cluster.create(labelled(DEVICES, FUSE)).unwrap();
     assert_eq!(
         reason(&cluster, &web),
-        "no suitable node (too old a version of swarm-agent on 1 node; \
-         device not allowed on 1 node; missing device on 1 node)"
+        "no suitable node (device not allowed on 1 node; missing device on 1 node)"
     );
     offer(&mut cluster, "n2", &[FUSE], &[]);
     assert_eq!(nodes(&cluster, &web), [id::<NodeId>("n2"), id("n2")]);
@@ -169,20 +162,4 @@ fn an_exclusive_device_passes_on_only_when_its_task_has_ended() {
         "web.1 gets example.com/gpu=0 on n1"
     );
     assert_eq!(nodes(&cluster, &web).len(), 1);
-}
-
-#[test]
-fn the_labels_are_refused_below_their_level() {
-    let mut cluster = Cluster::new(&["n1"]);
-    let mut settings = cluster.store.cluster().unwrap().clone();
-    let version = settings.meta.version;
-    settings.feature_level = FeatureLevel(3);
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(settings), version));
-    for (name, value) in [(DEVICES, FUSE), (PRIVILEGED, "true")] {
-        let refusal = cluster.create(labelled(name, value)).unwrap_err().message;
-        assert!(
-            refusal.contains(name) && refusal.contains("0.4.0"),
-            "{refusal}"
-        );
-    }
 }

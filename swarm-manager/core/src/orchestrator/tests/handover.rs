@@ -2,9 +2,8 @@
 
 use swarm_model::{
     assignments,
-    store::{Object, Transaction},
     time::Timestamp,
-    types::{Condition, ConditionKind, FeatureLevel, MovePhase, SLOW_STEP, ServiceSpec, Task},
+    types::{Condition, ConditionKind, MovePhase, SLOW_STEP, ServiceSpec, Task},
 };
 
 use super::{
@@ -235,32 +234,6 @@ fn a_full_home_of_a_volume_pulls_while_its_writer_runs() {
         assert_eq!(
             finish(&mut world.cluster, &db),
             (UpdateState::Completed, [3].into())
-        );
-    }
-}
-
-#[test]
-fn beside_an_older_manager_or_with_an_older_agents_host_port_the_old_task_stops_first() {
-    for is_manager in [true, false] {
-        let (mut cluster, id) =
-            exclusive(&["n1"], replicas(1), UpdateOrder::StopFirst, EXCLUSIVE[0]);
-        if is_manager {
-            let mut swarm = cluster.store.cluster().unwrap().clone();
-            swarm.feature_level = FeatureLevel(5);
-            let version = swarm.meta.version;
-            cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(swarm), version));
-        } else {
-            cluster.edit_node("n1", |it| {
-                it.description.as_mut().unwrap().feature_level = FeatureLevel(5);
-            });
-        }
-        cluster.conduct = stalls;
-        cluster.update(&id, release);
-        cluster.run();
-        assert!(cluster.running(&id).is_empty());
-        assert_eq!(
-            finish(&mut cluster, &id),
-            (UpdateState::Completed, [2].into())
         );
     }
 }

@@ -1,10 +1,9 @@
 //! Idle services sleep.
 
 use swarm_model::{
-    feature_level::SLEEP,
     labels::{sleep::AFTER, start},
     requests::VolumeChange,
-    types::{FeatureLevel, NetworkDriver, ServiceSpec, SleepPhase},
+    types::{NetworkDriver, ServiceSpec, SleepPhase},
 };
 
 use self::SleepPhase::{Asleep, Awake, Checking, Draining, Failed, Waking};
@@ -284,24 +283,6 @@ fn a_rollout_wakes_the_service_that_it_waits_for() {
     assert_eq!(after(&mut cluster, &web, 1), (Awake, 2));
     assert_eq!(cluster.running(&app).len(), 1);
     assert_eq!(after(&mut cluster, &web, 22), (Asleep, 0));
-}
-
-#[test]
-fn an_older_node_wakes_a_service_and_keeps_others_from_getting_the_label() {
-    let (mut cluster, web) = asleep(|_| {});
-    let level = FeatureLevel(SLEEP.0 - 1);
-    cluster.edit_node("n2", |it| {
-        it.description.as_mut().unwrap().feature_level = level;
-    });
-    assert_eq!(after(&mut cluster, &web, 60), (Awake, 2));
-    set_replicas(&mut cluster, &web, 3);
-    let mut spec = sleeper(service_spec("other", 1));
-    spec.endpoint = Some(publish(&[port(8081, 80)]));
-    let refusal = cluster.create(spec).unwrap_err().message;
-    assert!(
-        refusal.contains("0.6.0 on every node, and n2 is older"),
-        "{refusal}"
-    );
 }
 
 #[test]

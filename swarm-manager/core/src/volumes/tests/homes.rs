@@ -5,8 +5,8 @@ use swarm_model::{
     labels::node_wait::WAIT,
     store::{Object, Transaction},
     types::{
-        BindMount, FeatureLevel, ManagerStatus, Role, TaskState, UpdateConfig, UpdateOrder,
-        VolumeData, VolumeDriver,
+        BindMount, ManagerStatus, Role, TaskState, UpdateConfig, UpdateOrder, VolumeData,
+        VolumeDriver,
     },
     volumes::service_warnings,
 };
@@ -160,30 +160,41 @@ fn the_record_goes_if_no_task_made_the_volume_or_the_operator_removed_it() {
     assert_eq!(world.cluster.store.volume("data"), None);
 }
 
-fn set_level(world: &mut World, level: u32) {
-    let mut cluster = world.cluster.store.cluster().unwrap().clone();
-    cluster.feature_level = FeatureLevel(level);
-    let (version, now) = (cluster.meta.version, world.cluster.now);
-    (world.cluster).commit(Transaction::new(now).put(Object::Cluster(cluster), version));
-    world.run();
+/// Gives a service and its tasks the volume `data` without a record, as releases before 0.4.0
+/// stored them.
+fn mount_without_record(world: &mut World, id: &ServiceId) {
+    let store = &world.cluster.store;
+    let mut service = store.service(id).unwrap().clone();
+    service.spec.task.container.mounts.push(mount("data"));
+    let version = service.meta.version;
+    let mut stored =
+        Transaction::new(world.cluster.now).put(Object::Service(service.into()), version);
+
+    for task in store.tasks_of_service(id) {
+        let mut mounting = task.clone();
+        mounting.spec.container.mounts.push(mount("data"));
+        stored = stored.put(Object::Task(mounting), task.meta.version);
+    }
+    world.cluster.commit(stored);
 }
 
 #[test]
 fn an_upgrade_adopts_the_volumes_of_running_and_of_stopped_services() {
     for replicas in [1, 0] {
         let mut world = World::new();
-        set_level(&mut world, 3);
-        let refused = world.cluster.create(database("db", "keep")).unwrap_err();
-        assert!(refused.message.contains("needs version 0.4.0"), "{refused}");
-        let mut spec = database("db", "");
+        let mut spec = service_spec("db", 1);
         constrain(&mut spec, "n3");
         let db = world.create(spec);
         world.update(&db, |spec| {
             spec.task.placement.constraints.clear();
             scale(spec, replicas);
         });
+        mount_without_record(&mut world, &db);
+        world.disk("n3").copy = Some(LocalCopy::default());
         assert_eq!(world.cluster.store.volume("data"), None);
-        set_level(&mut world, 4);
+
+        world.cluster.change_leader();
+        world.run();
         assert_eq!(world.volume().hostname, "n3");
         assert_eq!(world.volume().data, VolumeData::Present);
     }
@@ -257,15 +268,13 @@ fn a_client_is_warned_of_two_writers_and_of_a_home_that_cannot_take_the_task() {
 }
 
 #[test]
-fn the_volume_of_a_plugin_has_no_home_and_needs_an_agent_that_knows_plugins() {
+fn the_volume_of_a_plugin_has_no_home() {
     let mut spec = database("db", "keep");
     spec.task.container.mounts[0].kind = MountKind::Volume(VolumeMount {
         source: "data".into(),
         driver: VolumeDriver::named("rclone"),
         ..VolumeMount::default()
     });
-    let level = swarm_model::feature_level::needed_on_node(&spec.task);
-    assert_eq!(level, FeatureLevel(4));
     let mut world = World::new();
     world.create(spec.clone());
     let store = &world.cluster.store;

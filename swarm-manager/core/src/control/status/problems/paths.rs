@@ -10,7 +10,6 @@ use alloc::{
 
 use swarm_model::{
     agent_call::{NetworkProblem, PROBE_PORT},
-    feature_level,
     id::NodeId,
     network_options::is_encrypted,
     requests::{
@@ -26,9 +25,8 @@ use super::{GRACE, is_ready, nodes::reported, subject};
 use crate::network_test::Coverage;
 
 /// Whether a node sends probes. They go between the nodes' addresses on the ingress network.
-pub(super) fn probes(node: &Node) -> bool {
-    let level = node.description.as_ref().map(|it| it.feature_level);
-    node.attachment.is_some() && level.is_some_and(|it| it >= feature_level::PATH_PROBES)
+pub(super) const fn probes(node: &Node) -> bool {
+    node.attachment.is_some()
 }
 
 /// The faulty paths between ready nodes. A node that is away has a problem of its own.

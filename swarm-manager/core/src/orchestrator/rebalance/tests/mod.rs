@@ -11,11 +11,10 @@ use swarm_model::{
     id::ServiceId,
     labels::{node_wait::WAIT, rebalance::LABEL, review},
     requests::RebalancePlan,
-    store::{Object, Transaction},
     time::Timestamp,
     types::{
-        Availability, BindMount, FeatureLevel, GenericResource, Mount, MountKind, NodeNetwork,
-        PortConfig, PublishMode, ServiceMode, ServiceSpec, Task, TaskState,
+        Availability, BindMount, GenericResource, Mount, MountKind, NodeNetwork, PortConfig,
+        PublishMode, ServiceMode, ServiceSpec, Task, TaskState,
     },
 };
 
@@ -308,7 +307,7 @@ fn a_task_gets_a_free_generic_resource_of_its_target_or_stays() {
 }
 
 #[test]
-fn a_request_ignores_earlier_failures_on_the_target_but_not_an_old_agent_at_the_source() {
+fn a_request_ignores_earlier_failures_on_the_target() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
     let web = cluster.create(service_spec("web", 10)).unwrap();
     cluster.run();
@@ -319,34 +318,7 @@ fn a_request_ignores_earlier_failures_on_the_target_but_not_an_old_agent_at_the_
     }
     cluster.pass(10 * SECOND);
     assert_eq!(planned(&cluster).len(), 5);
-    let set_level = |cluster: &mut Cluster, level| {
-        cluster.edit_node("n1", |node| {
-            node.description.as_mut().unwrap().feature_level = FeatureLevel(level);
-        });
-    };
-    set_level(&mut cluster, 3);
-    assert!(plan(&cluster).stays[0].reason.contains("too old"));
-    set_level(&mut cluster, 4);
     request(&mut cluster);
     cluster.pass(30 * SECOND);
     assert_eq!(nodes(&cluster, &web).matches("n2").count(), 5);
-}
-
-#[test]
-fn below_its_feature_level_nothing_moves_and_the_label_and_the_request_are_refused() {
-    let (mut cluster, web) = crowded(2, |spec| label(spec, LABEL, "auto"));
-    let mut settings = cluster.store.cluster().unwrap().clone();
-    settings.feature_level = FeatureLevel(3);
-    let version = settings.meta.version;
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(settings), version));
-    cluster.leader = core::mem::take(&mut cluster.leader).with_settling_time(SECOND);
-    cluster.update(&web, |spec| label(spec, "stored", "earlier"));
-    cluster.pass(20 * SECOND);
-    assert_eq!(nodes(&cluster, &web), "n1 n1");
-    let refusal = control::preview_rebalance(&cluster.store, &[], cluster.now).unwrap_err();
-    assert!(format!("{refusal}").contains("service rebalance cannot be used yet"));
-    let mut spec = service_spec("new", 1);
-    label(&mut spec, LABEL, "auto");
-    let refusal = cluster.create(spec).unwrap_err();
-    assert!(format!("{refusal}").contains("label swarm.rebalance cannot be used yet"));
 }

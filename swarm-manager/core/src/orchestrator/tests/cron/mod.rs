@@ -10,7 +10,7 @@ use swarm_model::{
     labels::cron::{PREFIX, SCHEDULE},
     store::{Object, Transaction},
     time::Timestamp,
-    types::{CronStatus, FeatureLevel, RunState, ServiceSpec, Task},
+    types::{CronStatus, RunState, ServiceSpec, Task},
 };
 
 use super::*;
@@ -175,13 +175,12 @@ fn a_job_that_gets_a_schedule_keeps_its_run_and_one_that_loses_it_runs() {
 }
 
 #[test]
-fn a_schedule_needs_a_job_and_feature_level_4() {
+fn a_schedule_needs_a_job_a_time_that_comes_and_a_known_zone() {
     let (mut cluster, id) = scheduled(&[]);
     let mut other = cron_job(ServiceMode::Global, &[]);
     other.annotations.name = "other".into();
-    let plain = cluster.create(other.clone()).unwrap();
+    let plain = cluster.create(other).unwrap();
     assert_eq!(cluster.service(&plain).cron, None);
-    other.annotations.name = "third".into();
     for (label, expected) in [
         ("schedule=0 0 31 4 *", "never fires"),
         ("timezone=Mars", "is not a time zone"),
@@ -201,31 +200,6 @@ fn a_schedule_needs_a_job_and_feature_level_4() {
             "{label}"
         );
     }
-
-    let mut older = cluster.store.cluster().unwrap().clone();
-    older.feature_level = FeatureLevel(3);
-    let version = older.meta.version;
-    let older = Object::Cluster(older);
-    cluster.commit(Transaction::new(cluster.now).put(older, version));
-    other.mode = ONCE;
-    let refusal = cluster.create(other).unwrap_err();
-    assert!(format!("{refusal}").contains("label swarm.cron.schedule cannot be used yet"));
-}
-
-#[test]
-fn a_spelling_that_the_previous_release_cannot_read_waits_for_its_upgrade() {
-    let (mut cluster, _) = scheduled(&[]);
-    let mut older = cluster.store.cluster().unwrap().clone();
-    older.feature_level = FeatureLevel(4);
-    let version = older.meta.version;
-    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(older), version));
-    let [new, old] = ["suspend=yes", "suspend=true"].map(|label| {
-        let mut spec = cron_job(ONCE, &[label]);
-        spec.annotations.name = "other".into();
-        cluster.create(spec)
-    });
-    assert!(format!("{}", new.unwrap_err()).contains("needs version 0.5.0"));
-    old.unwrap();
 }
 
 #[test]

@@ -139,7 +139,7 @@ impl World {
             Object::Cluster(swarm_model::types::Cluster {
                 holders: self.holders,
                 backups: Some(self.backups.into()),
-                feature_level: swarm_model::feature_level::VOLUMES,
+                feature_level: swarm_model::feature_level::CURRENT,
                 ..Default::default()
             }),
         ];
