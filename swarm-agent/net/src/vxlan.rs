@@ -56,10 +56,9 @@ pub(crate) async fn index_of(netlink: &Netlink, name: &str) -> Result<u32, NetEr
         })
 }
 
-/// Activates or deactivates the interface.
-pub async fn set_active(netlink: &Netlink, active: bool) -> Result<(), NetError> {
-    let change = LinkUnspec::new_with_name(NAME);
-    let change = if active { change.up() } else { change.down() };
+/// Sets the interface up.
+pub async fn activate(netlink: &Netlink) -> Result<(), NetError> {
+    let change = LinkUnspec::new_with_name(NAME).up();
     let changed = netlink.handle().link().change(change.build()).execute();
     changed.await.map_err(failed("configure link", NAME))
 }

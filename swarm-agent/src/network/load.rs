@@ -104,7 +104,7 @@ impl Network {
         let big_tcp = big_tcp::follow(netlink.clone(), sandboxes, own);
         watchers.spawn(swarm_loops::supervised("big-tcp", big_tcp));
         if let Some(ifindex) = vxlan {
-            let device = vxlan_device::follow(netlink.clone(), plane.clone(), ifindex);
+            let device = vxlan_device::activate(netlink.clone(), plane.clone(), ifindex);
             watchers.spawn(swarm_loops::supervised("vxlan-device", device));
         }
         if let Some(decapsulator) = decapsulator {

@@ -51,7 +51,7 @@ impl Probes {
     /// Sends bursts through the mesh to all partners that are not `absent`.
     pub(crate) async fn send_bursts(&self, absent: Vec<u16>) -> Vec<LostBurst> {
         let partners = self.fixture.request.partners.iter();
-        let partners = partners.filter(|it| it.takes_bursts && !absent.contains(&it.number));
+        let partners = partners.filter(|partner| !absent.contains(&partner.number));
         let bursts: Vec<_> = partners.map(|it| self.lost_burst(it.number)).collect();
         join_all(bursts).await.into_iter().flatten().collect()
     }

@@ -1,7 +1,7 @@
 //! The node's VXLAN device, with which the kernel applies GRO to the packets of other nodes.
 
 use swarm_agent_net::{Netlink, vxlan};
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::network::datapath::DataPlane;
 
@@ -15,26 +15,15 @@ pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
     .ok()
 }
 
-/// Activates the interface while all other nodes can cope with it. Nodes of an earlier release
-/// cannot.
-pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, ifindex: u32) {
+/// Attaches the program to the interface, and then sets it up.
+pub(crate) async fn activate(netlink: Netlink, plane: DataPlane, ifindex: u32) {
     if let Err(error) = plane.guard_tunnel(ifindex).await {
         // Whoever can send to the port through the loopback interface could spoof any address.
         warn!(%error, "cannot attach the program to the VXLAN device; it stays down");
         return;
     }
-    let mut gro = plane.gro();
-    drop(plane);
-    loop {
-        let wanted = *gro.borrow_and_update();
-        if let Some(active) = wanted {
-            match vxlan::set_active(&netlink, active).await {
-                Ok(()) => info!(active, "GRO for VXLAN"),
-                Err(error) => warn!(%error, "cannot set the VXLAN device up or down"),
-            }
-        }
-        if gro.changed().await.is_err() {
-            return;
-        }
+
+    if let Err(error) = vxlan::activate(&netlink).await {
+        warn!(%error, "cannot set the VXLAN device up; bulk transfers between nodes are slower");
     }
 }

@@ -121,7 +121,6 @@ struct Outputs {
     ejections: watch::Sender<Vec<Ejection>>,
     findings: Findings,
     addresses: watch::Sender<Vec<IpAddr>>,
-    gro: watch::Sender<Option<bool>>,
     needs: watch::Sender<Needs>,
     tunnels: watch::Sender<BTreeSet<NodeId>>,
     bans: watch::Sender<Arc<BanPlan>>,
@@ -178,11 +177,6 @@ impl DataPlane {
     /// The host's addresses that other nodes have to know.
     pub(crate) fn addresses(&self) -> watch::Receiver<Vec<IpAddr>> {
         self.outputs.addresses.subscribe()
-    }
-
-    /// Whether the kernel may use GRO on VXLAN from other nodes; `None` until there is a plan.
-    pub(crate) fn gro(&self) -> watch::Receiver<Option<bool>> {
-        self.outputs.gro.subscribe()
     }
 
     /// The peers that the node needs WireGuard tunnels to.

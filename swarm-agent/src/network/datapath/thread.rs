@@ -154,7 +154,6 @@ impl Plane {
         self.outputs.warnings.send_replace(Vec::new());
         self.outputs.ejections.send_replace(Vec::new());
         (self.outputs.findings).update(|found| found.denials.clear());
-        self.outputs.gro.send_replace(None);
         self.outputs.needs.send_replace(Needs::default());
         let followed = self.domains.follow(&DomainRules::default());
         self.domains.close();
@@ -374,8 +373,6 @@ impl Plane {
         self.warn();
         if touched.is_none() {
             (self.outputs.tunnels).send_replace(self.facts.secure.keys().cloned().collect());
-            let gro = Some(self.planner.maps().may_use_gro());
-            (self.outputs.gro).send_if_modified(|known| std::mem::replace(known, gro) != gro);
         }
         if let Some(extended) = extended {
             if self.domains.sweep()? {
