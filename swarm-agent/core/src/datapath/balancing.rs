@@ -9,7 +9,7 @@ use swarm_abi::{
 };
 use swarm_model::{
     assignments::ServiceInfo,
-    feature_level, hash,
+    hash,
     id::{NetworkId, ServiceId, TaskId},
     labels::traffic::Rules,
     types::{Attachment, Labels},
@@ -18,7 +18,6 @@ use swarm_model::{
 use super::{
     desired::{DesiredMaps, flag},
     facts::{LocalInterface, Owner},
-    maglev::Weighting,
     numbers::numbers,
     party,
     policy::Scope,
@@ -79,16 +78,6 @@ pub(super) fn balancing<'a>(view: &View<'a>, maps: &mut DesiredMaps) -> Tables<'
         }
     }
     tables
-}
-
-/// The weighting that all nodes know: a client may reach a published port through any of them.
-pub(super) fn weighting(view: &View<'_>) -> Weighting {
-    let mut levels = view.peers.values().map(|peer| peer.feature_level);
-    if levels.all(|level| level >= feature_level::MAGLEV_QUOTAS) {
-        Weighting::Quotas
-    } else {
-        Weighting::Turns
-    }
 }
 
 pub(super) fn by_client(labels: &Labels) -> u32 {

@@ -8,9 +8,8 @@ use swarm_abi::{
     maps::{
         BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
         InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MemberKey, MemberValue,
-        NicKey, NicValue, PEER_GRO, PeerKey, PeerValue, PublishedKey, PublishedValue, RangeValue,
-        RuleKey, RuleValue, ServiceKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey,
-        SourceValue,
+        NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, RangeValue, RuleKey,
+        RuleValue, ServiceKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey, SourceValue,
     },
 };
 use swarm_model::types::Protocol;
@@ -57,15 +56,6 @@ pub struct DesiredMaps {
     pub policy_ranges: BTreeMap<AllowedKey, RangeValue>,
     /// `members`
     pub members: BTreeMap<MemberKey, MemberValue>,
-}
-
-impl DesiredMaps {
-    /// Whether this node's kernel may use GRO for VXLAN: all peers mark the packets that must not
-    /// be merged.
-    pub fn may_use_gro(&self) -> bool {
-        let mut peers = self.peers.values();
-        peers.all(|peer| peer.flags & PEER_GRO != 0)
-    }
 }
 
 /// The flag, if it is set.

@@ -10,12 +10,11 @@ use swarm_abi::{
     maps::{
         ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED, EndpointKey,
         EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, LOCAL_VNI,
-        NET_ADMIN, PARTY_UNKNOWN, PEER_NODES, PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
+        NET_ADMIN, PARTY_UNKNOWN, PEER_NODES, ROUTER, SourceKey, SourceValue,
     },
 };
 use swarm_model::{
     assignments::{EndpointInfo, Peer},
-    feature_level,
     types::{NetworkAllocation, is_placeholder},
 };
 
@@ -192,18 +191,13 @@ pub(super) fn remote_endpoint(
     identity: u32,
 ) -> EndpointValue {
     let (vni, address, is_host) = (network.vni, endpoint.address, endpoint.task.is_none());
-    let is_router = endpoint.has_net_admin && node.feature_level >= feature_level::ANNOUNCEMENTS;
     let ipv6 = network.ipv6_link(address, endpoint.ipv6);
     EndpointValue {
         node: Addr::from(node.data_path_addr),
-        flags: flag(is_host, ENDPOINT_HOST) | router(is_router, vni) | family(address),
+        flags: flag(is_host, ENDPOINT_HOST) | router(endpoint.has_net_admin, vni) | family(address),
         mac: mac::of(address.octets()),
-        // A node sends for its tasks, too. An older one has not checked the policy for them.
-        identity: match is_host {
-            true if node.feature_level >= feature_level::POLICY => PEER_NODES,
-            true => PEER_UNKNOWN,
-            false => identity,
-        },
+        // A node sends for its tasks, too, and has checked the policy for them.
+        identity: if is_host { PEER_NODES } else { identity },
         party: party::of_endpoint(endpoint),
         other: ipv6.map_or(Addr::NONE, |it| it.address.into()),
         ..EndpointValue::default()

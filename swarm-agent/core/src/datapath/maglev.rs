@@ -7,43 +7,32 @@ use core::cmp::Reverse;
 
 use swarm_model::hash::mix;
 
-/// How weights become slots. With equal weights, both give the same table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Weighting {
-    /// Each backend takes one slot a round, until it has its quota.
-    #[default]
-    Quotas,
-    /// Each backend takes as many slots a round as it weighs, so the table may be full before the
-    /// last ones have any. Agents up to 0.3.0 do this, and all nodes must have the same tables.
-    Turns,
-}
-
 /// The table of `size` slots (a prime) for these backends: for each slot the backend's position in
 /// `backends`. Empty if there is no backend. Each has a stable number and a weight, in proportion
 /// to which it gets slots. The same set in the same order gives the same table anywhere.
-pub fn maglev(backends: &[(u64, u32)], size: usize, weighting: Weighting) -> Vec<usize> {
+pub fn maglev(backends: &[(u64, u32)], size: usize) -> Vec<usize> {
     if backends.is_empty() || size < 2 {
         return Vec::new();
     }
     let weights: Vec<u32> = backends.iter().map(|(_, weight)| *weight).collect();
-    let (turns, mut quotas) = match weighting {
-        Weighting::Quotas => (vec![1; weights.len()], quotas(&weights, size)),
-        Weighting::Turns => (turns(&weights), vec![size; weights.len()]),
-    };
+    let mut quotas = quotas(&weights, size);
     let permutation = |(name, _): &(u64, u32)| Permutation::new(*name, size);
     let mut permutations: Vec<Permutation> = backends.iter().map(permutation).collect();
     let mut table = vec![usize::MAX; size];
     let mut filled = 0;
+
+    // Each backend takes one slot a round, until it has its quota.
     loop {
         for (backend, permutation) in permutations.iter_mut().enumerate() {
-            for _ in 0..turns[backend].min(quotas[backend]) {
-                let slot = permutation.next_free(&table);
-                table[slot] = backend;
-                quotas[backend] -= 1;
-                filled += 1;
-                if filled == size {
-                    return table;
-                }
+            if quotas[backend] == 0 {
+                continue;
+            }
+            let slot = permutation.next_free(&table);
+            table[slot] = backend;
+            quotas[backend] -= 1;
+            filled += 1;
+            if filled == size {
+                return table;
             }
         }
     }
@@ -69,22 +58,6 @@ fn quotas(weights: &[u32], size: usize) -> Vec<usize> {
         quotas[backend] = to_index(whole(backend) + u64::from(rank < spare));
     }
     quotas
-}
-
-/// The weights in lowest terms.
-fn turns(weights: &[u32]) -> Vec<usize> {
-    let unit = weights.iter().copied().fold(0, gcd).max(1);
-    let reduced = |weight: &u32| to_index(u64::from((*weight).max(1) / unit));
-    weights.iter().map(reduced).collect()
-}
-
-/// The greatest common divisor (Euclid).
-const fn gcd(one: u32, other: u32) -> u32 {
-    let (mut one, mut other) = (one, other);
-    while other != 0 {
-        (one, other) = (other, one % other);
-    }
-    one
 }
 
 /// The order in which a backend takes slots. The sequence offset, offset + skip, ... modulo a prime
@@ -135,18 +108,18 @@ mod tests {
 
     #[test]
     fn no_backend_gives_no_table() {
-        assert!(maglev(&[], SIZE, Weighting::Quotas).is_empty());
+        assert!(maglev(&[], SIZE).is_empty());
     }
 
     fn equal(names: &[u64]) -> Vec<usize> {
         let backends: Vec<_> = names.iter().map(|name| (*name, 1)).collect();
-        maglev(&backends, SIZE, Weighting::Quotas)
+        maglev(&backends, SIZE)
     }
 
-    fn shares(weights: &[u32], weighting: Weighting) -> Vec<usize> {
+    fn shares(weights: &[u32]) -> Vec<usize> {
         let backends: Vec<_> = (1..).map(mix).zip(weights.iter().copied()).collect();
         let mut shares = vec![0; weights.len()];
-        for backend in maglev(&backends, SIZE, weighting) {
+        for backend in maglev(&backends, SIZE) {
             shares[backend] += 1;
         }
         shares
@@ -154,20 +127,13 @@ mod tests {
 
     #[test]
     fn a_backend_gets_slots_by_its_weight() {
-        let share = |weights: &[u32]| shares(weights, Weighting::Quotas);
-        assert_eq!(share(&[1, 1, 1]), share(&[7, 7, 7]));
-        assert_eq!(share(&[0, 0, 0]), share(&[1, 1, 1]));
-        assert_eq!(share(&[1, 1, 3]), [204, 204, 613]);
-        assert_eq!(share(&[100, 1, 1]), [1001, 10, 10]);
-        assert_eq!(share(&[100, 99].repeat(7)), [&[73; 13][..], &[72]].concat());
-    }
-
-    #[test]
-    fn turns_give_the_shares_of_earlier_releases() {
-        assert_eq!(shares(&[1, 1, 3], Weighting::Turns), [205, 204, 612]);
+        assert_eq!(shares(&[1, 1, 1]), shares(&[7, 7, 7]));
+        assert_eq!(shares(&[0, 0, 0]), shares(&[1, 1, 1]));
+        assert_eq!(shares(&[1, 1, 3]), [204, 204, 613]);
+        assert_eq!(shares(&[100, 1, 1]), [1001, 10, 10]);
         assert_eq!(
-            shares(&[100, 99].repeat(7), Weighting::Turns)[9..],
-            [99, 26, 0, 0, 0]
+            shares(&[100, 99].repeat(7)),
+            [&[73; 13][..], &[72]].concat()
         );
     }
 
@@ -177,7 +143,7 @@ mod tests {
         fn every_backend_has_the_share_of_its_weight_within_one_slot(
             weights in prop::collection::vec(prop_oneof![1..=100_u32, 1..=2_u32, 99..=100_u32], 1..200),
         ) {
-            let shares = shares(&weights, Weighting::Quotas);
+            let shares = shares(&weights);
             let weights: Vec<usize> = weights.iter().map(|weight| *weight as usize).collect();
             let total: usize = weights.iter().sum();
             let minimal = shares.iter().filter(|share| **share == 1).count();
@@ -186,14 +152,6 @@ mod tests {
                 let fair = least..=(weight * SIZE).div_ceil(total);
                 prop_assert!(fair.contains(&share), "{} is not in {:?}", share, fair);
             }
-        }
-
-        /// So an upgrade moves no client of a swarm without weights.
-        #[test]
-        fn equal_weights_give_the_table_of_earlier_releases(count in 1..1100_u64, weight in 0..=100_u32) {
-            let backends: Vec<_> = (0..count).map(|name| (name, weight)).collect();
-            let table = |weighting| maglev(&backends, SIZE, weighting);
-            prop_assert_eq!(table(Weighting::Quotas), table(Weighting::Turns));
         }
 
         #[test]

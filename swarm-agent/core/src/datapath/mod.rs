@@ -33,7 +33,7 @@ pub use endpoint::{
 };
 pub use facts::{Held, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, StandaloneSettings};
 pub use grant::{GATEWAY_PREFIX, Grant, PluginLink, StaticRoute};
-pub use maglev::{Weighting, maglev};
+pub use maglev::maglev;
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NameChanges, NetworkNames, TaskNames, names, standalone_names};
 pub use plan::{Planner, plan};

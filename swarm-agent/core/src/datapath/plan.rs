@@ -30,13 +30,12 @@ use swarm_abi::{
     allow_list::{AllowedKey, AllowedValue, SUB_INTERFACES},
     maps::{
         ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, EndpointKey, LocalAddressKey,
-        LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO,
-        PEER_GRO_REPLIES, PEER_POLICY, PEER_UNKNOWN, PeerKey, PeerValue,
+        LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FEATURES,
+        PEER_UNKNOWN, PeerKey, PeerValue,
     },
 };
 use swarm_model::{
     assignments::{Assignment, Assignments, EndpointInfo, Peer},
-    feature_level,
     id::{NodeId, ServiceId},
     types::NetworkAllocation,
 };
@@ -52,7 +51,7 @@ use self::{
     tables::{Backends, MaglevTables},
 };
 use super::{
-    balancing::{balancing, weighting},
+    balancing::balancing,
     desired::{DesiredMaps, flag},
     endpoint_plan::{local_endpoints, remote_endpoint},
     facts::{HostNetwork, LocalFacts},
@@ -159,7 +158,7 @@ impl Planner {
         self.frontends = frontends(view, &tables, &meshed, maps);
         let fallbacks = self.frontends.values().filter_map(|it| it.fallback);
         let numbers = (tables.values().map(|it| it.number).chain(fallbacks)).collect();
-        self.tables.keep_only(&numbers, weighting(view));
+        self.tables.keep_only(&numbers);
         for table in tables.values() {
             if let Some(only) = table.backend {
                 self.tables.set(table.number, Backends::from([(only, 1)]));
@@ -244,9 +243,7 @@ impl Planner {
         let identity = (endpoint.service.as_ref()).and_then(|id| self.identities.get(id));
         let identity = identity.copied().unwrap_or(PEER_UNKNOWN);
         let remote = peer.map(|peer| remote_endpoint(endpoint, &network, peer, identity));
-        let keeps_sessions = endpoint.stopping
-            && flags & ENDPOINT_DRAINING != 0
-            && peer.is_none_or(|peer| peer.feature_level >= feature_level::UDP_HANDOFF);
+        let keeps_sessions = endpoint.stopping && flags & ENDPOINT_DRAINING != 0;
         let flags = flags | flag(keeps_sessions, ENDPOINT_STOPPING);
         (self.endpoints).set(key(&network, endpoint), remote, flags, &mut self.draft);
     }
@@ -291,16 +288,9 @@ fn endpoint_changes<'a>(
 fn peers(view: &View<'_>, maps: &mut DesiredMaps) {
     for peer in view.peers.values() {
         let node = Addr::from(peer.data_path_addr);
-        let merges = peer.feature_level >= feature_level::MERGING;
         let secure = view.facts.secure.get(&peer.node);
         let value = PeerValue {
-            flags: flag(merges, PEER_GRO)
-                | flag(
-                    peer.feature_level >= feature_level::COALESCED_REPLIES,
-                    PEER_GRO_REPLIES,
-                )
-                | flag(peer.feature_level >= feature_level::POLICY, PEER_POLICY)
-                | flag(peer.feature_level >= feature_level::FAILOVER, PEER_FAILOVER),
+            flags: PEER_FEATURES,
             secure_ifindex: secure.copied().unwrap_or_default(),
         };
         maps.peers.insert(PeerKey { node }, value);

@@ -11,7 +11,6 @@ use core::{net::Ipv4Addr, time::Duration};
 
 use swarm_model::{
     assignments::Assignments,
-    feature_level::PATH_PROBES,
     id::NodeId,
     types::{HostFindings, PathFault},
 };
@@ -26,7 +25,7 @@ const TOLERATED_LOSSES: u32 = 1;
 /// A node is cut off when it has lost so many peers or all, and has heard none for as many periods.
 const SILENT_PEERS: usize = 3;
 
-/// A datagram between two monitors. Neither is a list of tasks, so older agents ignore both.
+/// A datagram between two monitors. Neither is a list of tasks, as a notification is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
     Request,
@@ -125,11 +124,8 @@ impl PathMonitor {
     }
 
     fn begin_period(&mut self, own: Ipv4Addr, set: &Assignments) {
-        let replies = |node| {
-            set.peer(node)
-                .is_some_and(|it| it.feature_level >= PATH_PROBES)
-        };
-        let nodes = set.endpoints_of_task(None).filter(|it| replies(&it.node));
+        let nodes = set.endpoints_of_task(None);
+        let nodes = nodes.filter(|endpoint| set.peer(&endpoint.node).is_some());
         let peers: BTreeMap<_, _> = nodes.map(|it| (it.address, &it.node)).collect();
         self.paths.retain(|address, path| {
             let is_peer = peers.get(address) == Some(&&path.peer);

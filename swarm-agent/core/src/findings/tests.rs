@@ -4,10 +4,9 @@ use core::{net::Ipv4Addr, time::Duration};
 use swarm_model::{
     assignments::{Assignment, Assignments, EndpointInfo, Peer, key_of},
     ca::Validity,
-    feature_level,
     matrix::{Counts, EdgeKey, EdgeRow, Party, PartyKind, VerdictPackets},
     requests::ManagerFinding,
-    types::{FeatureLevel, HostFindings, TunnelKey},
+    types::{HostFindings, TunnelKey},
 };
 
 use super::*;
@@ -25,7 +24,7 @@ struct Lab {
 }
 
 impl Lab {
-    fn new(peers: u32, feature_level: FeatureLevel) -> Self {
+    fn new(peers: u32) -> Self {
         let items = (2..2 + peers).flat_map(|number| {
             let node = || id(&format!("n{number}x"));
             let endpoint = EndpointInfo {
@@ -35,7 +34,6 @@ impl Lab {
             };
             let peer = Peer {
                 node: node(),
-                feature_level,
                 ..Peer::default()
             };
             [Assignment::Endpoint(endpoint), Assignment::Peer(peer)]
@@ -74,24 +72,19 @@ impl Lab {
 #[test]
 fn a_healthy_swarm_of_any_size_costs_a_node_one_probe_in_five_seconds() {
     for peers in [1, 2, 999] {
-        let mut lab = Lab::new(peers, feature_level::CURRENT);
+        let mut lab = Lab::new(peers);
         assert_eq!(
             (lab.run(100, |_, _| true), lab.requests),
             (String::new(), 20)
         );
     }
-    let mut older = Lab::new(2, FeatureLevel(4));
-    assert_eq!(
-        (older.run(100, |_, _| false), older.requests),
-        (String::new(), 0)
-    );
 }
 
 #[test]
 fn a_new_peer_has_a_period_to_learn_of_this_node_before_its_first_probe() {
-    let mut lab = Lab::new(0, feature_level::CURRENT);
+    let mut lab = Lab::new(0);
     lab.run(5, |_, _| true);
-    lab.set = Lab::new(1, feature_level::CURRENT).set;
+    lab.set = Lab::new(1).set;
     for expected in [0, 1] {
         lab.run(5, |_, _| true);
         assert_eq!(lab.requests, expected);
@@ -107,7 +100,7 @@ fn a_faulty_path_is_found_within_half_a_minute_and_ends_with_its_cause() {
         (|_, _| false, "n2 broken, n3 broken, cut off"),
     ];
     for (wire, expected) in rows {
-        let mut lab = Lab::new(2, feature_level::CURRENT);
+        let mut lab = Lab::new(2);
         assert_eq!(lab.run(30, wire), expected);
         assert_eq!(lab.run(60, wire), expected);
         assert_eq!(lab.run(15, |_, _| true), "");
@@ -117,7 +110,7 @@ fn a_faulty_path_is_found_within_half_a_minute_and_ends_with_its_cause() {
 #[test]
 fn the_restart_of_a_peers_agent_is_no_fault() {
     for before in 0..10 {
-        let mut lab = Lab::new(1, feature_level::CURRENT);
+        let mut lab = Lab::new(1);
         lab.run(before, |_, _| true);
         assert_eq!(lab.run(10, |_, _| false), "");
         for _ in 0..20 {
@@ -128,7 +121,7 @@ fn the_restart_of_a_peers_agent_is_no_fault() {
 
 #[test]
 fn a_node_with_some_lost_peers_is_not_cut_off_and_forgets_those_that_leave() {
-    let mut lab = Lab::new(8, feature_level::CURRENT);
+    let mut lab = Lab::new(8);
     let lost = "n2 broken, n3 broken, n4 broken";
     lab.run(60, |peer, _| peer > 4);
     for _ in 0..10 {

@@ -154,11 +154,11 @@ impl Fixture {
     /// Adds the test's entries to a node's plan. It changes none of those that are there.
     pub fn plan(&self, maps: &mut DesiredMaps) {
         for (&role, &ifindex) in &self.interfaces {
-            match role.vni() {
-                Some(vni) => self.plan_endpoints(role, vni, ifindex, maps),
-                None => self
-                    .protocols()
-                    .for_each(|proto| self.plan_mesh(ifindex, proto, maps)),
+            if let Some(vni) = role.vni() {
+                self.plan_endpoints(role, vni, ifindex, maps);
+            } else {
+                self.plan_mesh(ifindex, ipproto::TCP, maps);
+                self.plan_mesh(ifindex, ipproto::UDP, maps);
             }
         }
     }
@@ -197,15 +197,6 @@ impl Fixture {
             netns_id: u32::MAX,
             ..InterfaceValue::default()
         });
-    }
-
-    /// A leader of 0.4.0 asks for no bursts, and may name a port that a service publishes for TCP.
-    fn protocols(&self) -> impl Iterator<Item = u8> {
-        let has_bursts = self.request.partners.iter().any(|it| it.takes_bursts);
-        has_bursts
-            .then_some(ipproto::TCP)
-            .into_iter()
-            .chain([ipproto::UDP])
     }
 
     /// Publishes the port at one address for each partner, with that partner as the only backend.

@@ -315,8 +315,8 @@ mod tests {
         }
     }
 
-    /// Asserts that the text, which is all that a leader of 0.5.0 gets, has the same meaning.
-    fn text_for_older_leader(state: TaskState, conditions: &[Condition]) -> String {
+    /// Asserts that the text, which is stored beside the conditions, has the same meaning.
+    fn stored_text(state: TaskState, conditions: &[Condition]) -> String {
         let text = Condition::join(conditions);
         let read = legacy::of_task(state, &text).into_iter().map(|it| it.kind);
         assert!(read.eq(conditions.iter().map(|it| it.kind)), "{text}");
@@ -381,7 +381,7 @@ mod tests {
             (Action::Shutdown, Outcome::Done, Shutdown, ""),
         ] {
             let (found, _, conditions) = conclude(action, outcome).unwrap();
-            let text = text_for_older_leader(found, &conditions);
+            let text = stored_text(found, &conditions);
 
             assert_eq!((found, text.as_str()), (state, err));
         }

@@ -32,6 +32,8 @@ pub const PEER_POLICY: u32 = 2;
 pub const PEER_FAILOVER: u32 = 4;
 /// The node can forward replies after GRO, so they are sent to it in standard frames.
 pub const PEER_GRO_REPLIES: u32 = 8;
+/// The flags that every node has.
+pub const PEER_FEATURES: u32 = 0b1111;
 
 /// `local_addresses` key.
 #[repr(C)]

@@ -17,7 +17,6 @@ use swarm_abi::{
 };
 use swarm_model::{
     assignments::Peer,
-    feature_level,
     types::{FloatingAddress, Ipv6Cidr, Subnet},
 };
 
@@ -86,9 +85,7 @@ impl Members {
 
     /// Counts the endpoints that another node has gained or lost on a network.
     pub(super) fn count(&mut self, vni: u32, peer: &Peer, gained: isize) {
-        if let Some(network) = self.0.get_mut(&vni)
-            && peer.feature_level >= feature_level::ANNOUNCEMENTS
-        {
+        if let Some(network) = self.0.get_mut(&vni) {
             let node = Addr::from(peer.data_path_addr);
             let before = network.nodes.remove(&node).unwrap_or(0);
             let after = before.saturating_add_signed(gained);

@@ -50,7 +50,7 @@ fn add_node(view: &View<'_>, node: &Peer, is_protected: bool, maps: &mut Desired
             .holders()
             .any(|held| Addr::from(held.address) == *it)
     });
-    // An earlier release reports no addresses, and an earlier leader passes none on.
+    // A description that a release before 0.4.0 stored has no addresses, until its agent returns.
     let flags = flag(!node.addresses.is_empty(), NODE_JUDGES) | flag(is_protected, NODE_PROTECTED);
     for addr in addresses.into_iter().filter(|it| !it.is_none()) {
         let key = NodeKey {

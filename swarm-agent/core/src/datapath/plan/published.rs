@@ -133,7 +133,7 @@ impl Planner<'_, '_> {
             policy: (view.policies).number(Scope::Incoming(Some(&task.service), None)),
             ..PublishedValue::default()
         };
-        // A manager of an earlier release leaves ports without a number.
+        // A task that an earlier release stored may have ports without a number.
         let ports = task.host_ports().filter(|port| port.published_port != 0);
         if !self.publish(
             ports,

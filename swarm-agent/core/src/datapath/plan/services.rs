@@ -7,12 +7,11 @@ use alloc::{
 };
 
 use swarm_abi::maps::{
-    BackendNodeKey, BackendNodeValue, HAS_FALLBACK, NO_IPV6, PublishedKey, PublishedValue,
-    ServiceKey, ServiceValue, WAKES, fallback_table,
+    BackendNodeKey, BackendNodeValue, HAS_FALLBACK, PublishedKey, PublishedValue, ServiceKey,
+    ServiceValue, WAKES, fallback_table,
 };
 use swarm_model::{
     assignments::{Assignments, EndpointInfo, Peer},
-    feature_level,
     id::{NetworkId, NodeId, ServiceId},
     labels::traffic::Rules,
 };
@@ -123,22 +122,18 @@ impl Frontends {
         if !self.is_meshed {
             return;
         }
-        let all_know = |level| peers.iter().all(|peer| peer.feature_level >= level);
-        let flags = fallback | flag(!all_know(feature_level::IPV6), NO_IPV6);
         for &(key, value) in &self.ports {
             let is_former = value.backend_count == 0;
             let value = PublishedValue {
                 backend_count: if is_former { 0 } else { backend_count },
-                flags: value.flags | flags,
+                flags: value.flags | fallback,
                 ..value
             };
             draft.set(|maps| &mut maps.published, key, Some(value));
         }
-        // The other backend nodes are probed for the service's connections. The list is empty while
-        // one of them is too old to reply to a probe.
-        let (service, can_probe) = (self.table, all_know(feature_level::SEARCHING));
-        let probed = peers.iter().filter(|_| can_probe);
-        let nodes = probed.map(|peer| BackendNodeValue {
+        // The other backend nodes are probed for the service's connections.
+        let service = self.table;
+        let nodes = peers.iter().map(|peer| BackendNodeValue {
             node: peer.data_path_addr.into(),
         });
         let key = |position| BackendNodeKey { service, position };

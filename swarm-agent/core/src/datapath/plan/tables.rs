@@ -11,18 +11,13 @@ use swarm_abi::maps::{BackendKey, BackendValue, MAGLEV_SIZE};
 use swarm_model::hash;
 
 use super::draft::Draft;
-use crate::datapath::{
-    balancing::Backend,
-    maglev::{Weighting, maglev},
-    numbers::Numbering,
-};
+use crate::datapath::{balancing::Backend, maglev::maglev, numbers::Numbering};
 
 /// Backends with their weights, ordered so that all nodes compute the same tables.
 pub(super) type Backends = BTreeMap<Backend, u32>;
 
 #[derive(Debug, Default)]
 pub(super) struct MaglevTables {
-    weighting: Weighting,
     /// By the number of their table. A table without backends is not planned.
     backends: BTreeMap<u32, Backends>,
     /// Each backend with the tables that have it.
@@ -35,12 +30,8 @@ pub(super) struct MaglevTables {
 
 impl MaglevTables {
     /// Begins a whole plan, which has the tables with these numbers.
-    pub(super) fn keep_only(&mut self, tables: &BTreeSet<u32>, weighting: Weighting) {
+    pub(super) fn keep_only(&mut self, tables: &BTreeSet<u32>) {
         let known: Vec<u32> = self.backends.keys().copied().collect();
-        if self.weighting != weighting {
-            self.weighting = weighting;
-            self.stale.extend(&known);
-        }
         for table in known.into_iter().filter(|table| !tables.contains(table)) {
             self.set(table, Backends::new());
         }
@@ -95,7 +86,7 @@ impl MaglevTables {
         let named: Vec<_> = backends.iter().map(named).collect();
         let number = |backend: &Backend| self.numbers.number(backend).unwrap_or(0);
         let numbers: Vec<u32> = backends.keys().map(number).collect();
-        let slots = maglev(&named, MAGLEV_SIZE, self.weighting);
+        let slots = maglev(&named, MAGLEV_SIZE);
         slots.iter().map(|slot| numbers[*slot]).collect()
     }
 }

@@ -177,7 +177,6 @@ fn peer(node: char, address: [u8; 4]) -> (AssignmentKey, Assignment) {
     let info = Peer {
         node: id(node),
         data_path_addr,
-        feature_level: feature_level::CURRENT,
         ..Peer::default()
     };
     (AssignmentKey::Peer(id(node)), Assignment::Peer(info))
@@ -376,23 +375,13 @@ fn programs_find_the_nodes_own_interface_and_its_nics() {
     assert_eq!((nic(3).addr, nic(3).flags), (Addr::NONE, NIC_UNTRUSTED));
 }
 
+/// After a downgrade, the programs of 0.6.0 read the entries before their agent writes them.
 #[test]
-fn gro_is_used_only_once_every_other_node_supports_it() {
-    let facts = facts();
-    let mut assignments = Assignments::new();
-    assert!(plan(&assignments, &facts).may_use_gro());
-    for (node, level, expected) in [
-        ('b', feature_level::MERGING, true),
-        ('c', feature_level::FIRST, false),
-    ] {
-        let (key, mut info) = peer(node, [192, 168, 0, 9]);
-        let Assignment::Peer(advertised) = &mut info else {
-            panic!("a peer");
-        };
-        advertised.feature_level = level;
-        assignments.insert(key, info);
-        assert_eq!(plan(&assignments, &facts).may_use_gro(), expected, "{node}");
-    }
+fn every_peer_has_the_flags_that_the_programs_of_0_6_0_read() {
+    let assignments = [peer('b', [192, 168, 0, 9])].into_iter().collect();
+    let peers = plan(&assignments, &facts()).peers;
+    let flags: Vec<u32> = peers.values().map(|peer| peer.flags).collect();
+    assert_eq!(flags, [0b1111]);
 }
 
 #[test]
@@ -522,8 +511,8 @@ fn a_task_that_gets_no_new_connections_is_marked() {
 }
 
 #[test]
-fn a_stopping_task_keeps_udp_flows_unless_its_node_is_older_or_seems_lost() {
-    let keeps = |feature_level, seems_lost| {
+fn a_stopping_task_keeps_udp_flows_unless_its_node_seems_lost() {
+    let keeps = |seems_lost| {
         let mut assignments = labelled(&[]);
         let (key, draining) = endpoint('n', [10, 0, 1, 6], 'b', true);
         let stopping = EndpointInfo {
@@ -531,16 +520,12 @@ fn a_stopping_task_keeps_udp_flows_unless_its_node_is_older_or_seems_lost() {
             ..draining.endpoint().unwrap().clone()
         };
         assignments.insert(key, Assignment::Endpoint(stopping));
-        let mut peer = assignments.peer(&id('b')).unwrap().clone();
-        peer.feature_level = feature_level;
-        assignments.insert(AssignmentKey::Peer(id('b')), Assignment::Peer(peer));
         if seems_lost {
             crate::notifications::avoid(&mut assignments, &id('b'));
         }
         let maps = plan(&assignments, &facts());
         maps.endpoints[&endpoint_key(4097, [10, 0, 1, 6])].flags & ENDPOINT_STOPPING != 0
     };
-    assert!(keeps(feature_level::UDP_HANDOFF, false));
-    assert!(!keeps(feature_level::UDP_HANDOFF, true));
-    assert!(!keeps(feature_level::FAILOVER, false));
+    assert!(keeps(false));
+    assert!(!keeps(true));
 }

@@ -9,8 +9,8 @@ use swarm_model::{
     id::{NetworkId, Random as _, TaskId},
     time::Timestamp,
     types::{
-        FeatureLevel, FloatingAddress, GroupMembership, Ipv6Allocation, Ipv6Cidr,
-        NetworkAttachmentConfig, STACK_LABEL, TaskState,
+        FloatingAddress, GroupMembership, Ipv6Allocation, Ipv6Cidr, NetworkAttachmentConfig,
+        STACK_LABEL, TaskState,
     },
 };
 
@@ -144,7 +144,6 @@ impl Dice {
         let mut peer = Peer {
             node: id(node),
             data_path_addr: IpAddr::from([192, 168, 0, host]),
-            feature_level: FeatureLevel(self.pick(&[1, 2, 3, 4, 4, 4, 4])),
             ..Peer::default()
         };
         peer.announcements.addresses = self.floating();
