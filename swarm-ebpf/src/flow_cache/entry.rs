@@ -59,8 +59,6 @@ pub struct Entry {
     pub hops: u8,
     /// Whether the client sends to an address that can move between nodes.
     pub may_have_moved: bool,
-    /// With [`Egress::Node`]: whether the inner EtherType is that of the packet.
-    pub is_ethernet: bool,
     /// [`Flow::serial`](swarm_abi::maps::Flow::serial) of the flow in `slot`.
     pub serial: u16,
     pub slot: u32,

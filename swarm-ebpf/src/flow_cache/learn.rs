@@ -13,7 +13,7 @@ use crate::forward::encap::{self, Headers};
 use crate::forward::flow_notes::Egress;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
-use crate::packet::{Bytes, Inner, L3, Packet};
+use crate::packet::{Bytes, L3, Packet};
 use crate::scratch::{self, Ask, Context};
 use crate::{config, maps, matrix};
 
@@ -140,7 +140,6 @@ fn set_egress(cx: &Context, packet: Packet, entry: &mut Entry, egress: Egress) -
             packet.read_words(0, &mut entry.headers[..(L3 + U::ENCAP_LEN) / 4]).ok()?;
             U::load_addr(packet, U::DST_OFFSET, &mut entry.outer.node).ok()?;
             entry.outer.vni = encap::vni_of(packet).ok()?;
-            entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
             if tcp::is_syn(cx.tcp_flags) && cx.search.ask != Ask::Nothing {
                 name_backend::<U>(&mut entry.headers, cx.search.backend_be);
             }

@@ -90,7 +90,7 @@ fn follow(
     update_flow(cx, entry)?;
     let length = packet.len();
     if entry.egress == Egress::Node {
-        let grown = packet.grow_for_encapsulation(config::is_underlay_v6(), entry.is_ethernet);
+        let grown = packet.grow_for_encapsulation(config::is_underlay_v6());
         grown.ok()?;
     }
     (entry.was_used, cx.notes.may_be_learned) = (true, false);

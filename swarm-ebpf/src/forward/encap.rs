@@ -4,7 +4,7 @@ use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_abi::Addr;
 use swarm_abi::flow::{self, FiveTuple};
 use swarm_abi::hdr::{EthHdr, TunnelHdr, VxlanHdr, ipproto, ipv4};
-use swarm_abi::maps::{INGRESS_RETURN_VNI, PEER_GRO, PEER_GRO_REPLIES, is_encrypted};
+use swarm_abi::maps::is_encrypted;
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::flow_notes::{self, Egress};
@@ -78,22 +78,13 @@ pub fn to_node(
     (inner.dst, inner.src) = (*inner_dst, cx.src_mac);
     inner.ether_type_be = ip::ether_type_be(cx.is_v6);
     failover::ask(cx, vni, &mut inner.dst);
-    // An ingress node before 0.5.0 would forward a reply that GRO has coalesced still marked as a
-    // tunnel packet, and a NIC would segment it wrongly.
-    let is_ethernet = vni != INGRESS_RETURN_VNI
-        || route.is_ipsec != 0
-        || maps::peer_flags(cx, node) & (PEER_GRO | PEER_GRO_REPLIES) != PEER_GRO;
-    if !is_ethernet {
-        inner.ether_type_be = by_family!(cx.is_v6, F => F::NO_GRO_ETHER_TYPE_BE);
-    }
     if is_encrypted(vni) {
         return send_encrypted(cx, packet, vni, node, inner);
     }
     // Growing fails if the packet is inside of a tunnel already.
     let is_v6 = config::is_underlay_v6();
     if route.is_ipsec != 0
-        || (packet.grow_for_encapsulation(is_v6, is_ethernet).is_err()
-            && !restore_room(cx, packet)?)
+        || (packet.grow_for_encapsulation(is_v6).is_err() && !restore_room(cx, packet)?)
     {
         return send_to_vxlan_device(packet, vni, node, inner);
     }
@@ -128,8 +119,7 @@ fn send_encrypted(
     inner: &EthHdr,
 ) -> Result<(), DropReason> {
     let (ifindex, is_v6) = (maps::secure_interface(cx, node), config::is_underlay_v6());
-    if ifindex == 0
-        || (packet.grow_for_encapsulation(is_v6, true).is_err() && !restore_room(cx, packet)?)
+    if ifindex == 0 || (packet.grow_for_encapsulation(is_v6).is_err() && !restore_room(cx, packet)?)
     {
         return Err(DropReason::NoTunnel);
     }

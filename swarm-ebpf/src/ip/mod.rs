@@ -64,7 +64,7 @@ pub trait Family {
     const AF: u8;
     /// The EtherType, network byte order.
     const ETHER_TYPE_BE: u16;
-    /// The inner EtherType of a VXLAN packet to which the receiver must not apply GRO.
+    /// The inner EtherType of a VXLAN packet to which the receiver applies no GRO.
     const NO_GRO_ETHER_TYPE_BE: u16;
     /// The protocol number of this family's ICMP.
     const ICMP: u8;

@@ -11,9 +11,7 @@ use swarm_abi::ejection::Rank;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::lb::maglev_slot;
 use swarm_abi::mac::{self, Handoff, HandoffStep};
-use swarm_abi::maps::{
-    INGRESS_FORWARD_VNI, INGRESS_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
-};
+use swarm_abi::maps::{INGRESS_FORWARD_VNI, INGRESS_VNI, MAGLEV_SIZE, NET_ADMIN, fallback_table};
 use swarm_abi::verdict::DropReason;
 
 use super::search::{Ask, Origin, Search};
@@ -160,12 +158,10 @@ fn offer(cx: &mut Context, packet: Packet) -> bool {
     match maps::endpoint_v4(cx, cx.search.vni, cx.search.backend_be) {
         found if cx.search.is_last => return found.is_some(),
         Some(task) if !task.is_local() => {
-            if maps::peer_flags(cx, &task.node) & PEER_FAILOVER != 0 {
-                // A listener there also shows that the port is not closed everywhere.
-                let is_check =
-                    cx.search.hops != 0 || cx.search.has_marks && ejections::is_marked(&cx.search);
-                cx.search.ask = if is_check { Ask::Check } else { Ask::Offer };
-            }
+            // A listener there also shows that the port is not closed everywhere.
+            let is_check =
+                cx.search.hops != 0 || cx.search.has_marks && ejections::is_marked(&cx.search);
+            cx.search.ask = if is_check { Ask::Check } else { Ask::Offer };
             return true;
         }
         Some(task) => {

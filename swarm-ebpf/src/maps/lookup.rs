@@ -74,12 +74,6 @@ fn peer(cx: &Context, node: &Addr) -> Option<&'static PeerValue> {
     cx.side().peer(&PeerKey { node: *node })
 }
 
-/// The [flags](PeerValue::flags) of another node.
-#[global]
-pub fn peer_flags(cx: &Context, node: &Addr) -> u32 {
-    peer(cx, node).map_or(0, |peer| peer.flags)
-}
-
 /// [`PeerValue::secure_ifindex`] of another node.
 #[global]
 pub fn secure_interface(cx: &Context, node: &Addr) -> u32 {

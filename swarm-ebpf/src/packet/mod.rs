@@ -247,30 +247,20 @@ impl Packet {
     }
 
     /// Makes room for the headers between the outer Ethernet header and the inner IP header.
-    /// `is_ethernet`: the kernel finds the protocol in the inner Ethernet header when it segments
-    /// the packet (GSO). Otherwise it takes the present one, because it does not know the other.
     #[inline(always)]
-    pub fn grow_for_encapsulation(
-        self,
-        is_outer_v6: bool,
-        is_ethernet: bool,
-    ) -> Result<(), DropReason> {
+    pub fn grow_for_encapsulation(self, is_outer_v6: bool) -> Result<(), DropReason> {
         // The inner Ethernet header alone counts as ENCAP_L2: with the VXLAN header in it the
         // kernel mis-places the inner headers and drops every large packet in validate_xmit_skb.
         const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64
             | BPF_F_ADJ_ROOM_ENCAP_L4_UDP as u64
+            | BPF_F_ADJ_ROOM_ENCAP_L2_ETH as u64
             | ((eth::LEN as u64) << 56);
-        let ethernet = if is_ethernet {
-            BPF_F_ADJ_ROOM_ENCAP_L2_ETH
-        } else {
-            0
-        };
         let (len, outer) = if is_outer_v6 {
             (ENCAP_LEN_V6, BPF_F_ADJ_ROOM_ENCAP_L3_IPV6)
         } else {
             (ENCAP_LEN, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4)
         };
-        let flags = FLAGS | u64::from(ethernet | outer);
+        let flags = FLAGS | u64::from(outer);
         // SAFETY: valid context.
         ok(unsafe { bpf_skb_adjust_room(self.skb, len as i32, BPF_ADJ_ROOM_MAC, flags) })
     }

@@ -7,7 +7,7 @@
 use swarm_abi::Addr;
 use swarm_abi::hdr::tcp;
 use swarm_abi::maps::{
-    InterfaceValue, NODE_JUDGES, NODE_PROTECTED, NodeValue, PEER_NODES, PEER_OUTSIDE, PEER_POLICY,
+    InterfaceValue, NODE_JUDGES, NODE_PROTECTED, NodeValue, PEER_NODES, PEER_OUTSIDE,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -140,10 +140,10 @@ pub fn client_peer(cx: &Context, is_host_mode: bool) -> u32 {
     }
 }
 
-/// Nodes of 0.3.0, and those whose leader has that release, know only each other's data path
-/// addresses, and only the ports of the mesh.
+/// Whether a packet goes from one node's data path address to another's. A node judges what it sends
+/// to the mesh there, also while the store has no other addresses of it.
 #[inline(always)]
 fn is_between_data_paths(cx: &Context, src: &Addr, dst: &Addr) -> bool {
-    (*src == config::announced_addr() || maps::peer_flags(cx, src) & PEER_POLICY != 0)
+    (*src == config::announced_addr() || maps::is_peer(cx, src))
         && (config::is_data_path_addr(0, dst) || maps::is_peer(cx, dst))
 }

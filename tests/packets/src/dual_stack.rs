@@ -4,8 +4,8 @@ use anyhow::Result;
 use swarm_abi::maps::{
     ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointKey, EndpointValue, INGRESS_VNI, InterfaceKey,
     InterfaceValue, LocalAddressKey, LocalAddressValue, NODE_JUDGES, NicKey, NicValue, NodeKey,
-    NodePort, NodeValue, PEER_FAILOVER, PEER_NODES, PEER_POLICY, PeerKey, PeerValue, PublishedKey,
-    PublishedValue, ServiceKey, ServiceValue, names,
+    NodePort, NodeValue, PEER_NODES, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey,
+    ServiceValue, names,
 };
 use swarm_abi::{Addr, mac};
 
@@ -21,7 +21,8 @@ pub struct DualStack {
     /// Whether VXLAN is carried by IPv6.
     pub is_underlay_v6: bool,
     pub policies: Policies,
-    /// Whether the nodes look for listeners. The namespace behind an interface has its number then.
+    /// Whether the nodes look for the listeners of their own tasks. The namespace behind an interface
+    /// has its number then.
     pub has_failover: bool,
 }
 
@@ -140,10 +141,7 @@ impl DualStack {
     }
 
     fn underlay(&self, node: usize, maps: &mut impl Maps) -> Result<()> {
-        let peer = PeerValue {
-            flags: PEER_POLICY | if self.has_failover { PEER_FAILOVER } else { 0 },
-            ..PeerValue::default()
-        };
+        let peer = PeerValue::default();
         maps.put(
             names::PEERS,
             PeerKey {

@@ -4,8 +4,9 @@
 pub const LEN: usize = 14;
 /// IPv4, network byte order.
 pub const IPV4_BE: u16 = 0x0800_u16.to_be();
-/// IPv4 in a tunnel, to which the receiving kernel must not apply GRO: it does not know this number
-/// (IEEE 802, "local experimental"). Network byte order.
+/// IPv4 in a tunnel, to which the receiving kernel applies no GRO: it does not know this number (IEEE
+/// 802, "local experimental"). Network byte order. A node of 0.6.0 sends it to a peer whose stored
+/// description is still that of a release before 0.5.0, so the programs accept it.
 pub const IPV4_NO_GRO_BE: u16 = 0x88b5_u16.to_be();
 /// IPv6, network byte order.
 pub const IPV6_BE: u16 = 0x86dd_u16.to_be();

@@ -70,7 +70,7 @@ pub use socket_lb::{
 pub use trace::{CaptureKey, CaptureValue, Frame, MAX_SNAP_LEN, Step, Traced, Watched};
 pub use underlay::{
     LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue,
-    PEER_FAILOVER, PEER_FEATURES, PEER_GRO, PEER_GRO_REPLIES, PEER_POLICY, PeerKey, PeerValue,
+    PEER_FEATURES, PeerKey, PeerValue,
 };
 pub use vni::{
     ENCRYPTED, GATEWAY_VNI, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI,

@@ -14,25 +14,15 @@ pub struct PeerKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PeerValue {
-    /// [`PEER_GRO`], [`PEER_POLICY`], [`PEER_FAILOVER`], [`PEER_GRO_REPLIES`].
+    /// Always [`PEER_FEATURES`]. The programs do not read it.
     pub flags: u32,
     /// The interface that encrypts what is sent to the node; 0 if there is none yet.
     pub secure_ifindex: u32,
 }
 
-/// The node's kernel may apply GRO to what it receives through the tunnel. Replies that the node
-/// forwards to a client must be marked, so that it does not ([`crate::hdr::eth::IPV4_NO_GRO_BE`]),
-/// unless it has [`PEER_GRO_REPLIES`].
-pub const PEER_GRO: u32 = 1;
-
-/// The node checks what its tasks send to published ports against the policies of those.
-pub const PEER_POLICY: u32 = 2;
-
-/// The node returns a SYN for which its task has no listener ([`crate::mac::Handoff`]).
-pub const PEER_FAILOVER: u32 = 4;
-/// The node can forward replies after GRO, so they are sent to it in standard frames.
-pub const PEER_GRO_REPLIES: u32 = 8;
-/// The flags that every node has.
+/// The flags with which the programs of 0.6.0 know that a node applies GRO, checks policies, returns
+/// a SYN without a listener, and forwards coalesced replies. Every node does all of that. Those
+/// programs share the pinned map with this release during an upgrade or a downgrade.
 pub const PEER_FEATURES: u32 = 0b1111;
 
 /// `local_addresses` key.

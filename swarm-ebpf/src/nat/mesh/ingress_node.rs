@@ -68,7 +68,7 @@ pub fn relay_packet(cx: &mut Context, packet: Packet, port: &Port) -> Option<Out
     let mut relayed = relay::relay(cx, packet, port)?;
     // Growing fails if the packet is inside of a tunnel already. The general path counts it again.
     packet
-        .grow_for_encapsulation(config::is_underlay_v6(), true)
+        .grow_for_encapsulation(config::is_underlay_v6())
         .ok()?;
     let sent = relayed
         .write_headers(cx, packet)

@@ -15,7 +15,7 @@ use swarm_abi::lb::maglev_slot;
 use swarm_abi::mac::{self, Handoff, HandoffStep};
 use swarm_abi::maps::{
     BackendKey, DSR, ENDPOINT_DRAINING, FLOW_DSR, FLOW_REPLY, Flow, INGRESS_FORWARD_VNI,
-    INGRESS_VNI, IPSEC_IN, IPSEC_OUT, MASQUERADE_VNI, PEER_FAILOVER, ServiceStatsKey,
+    INGRESS_VNI, IPSEC_IN, IPSEC_OUT, MASQUERADE_VNI, ServiceStatsKey,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -47,8 +47,6 @@ pub struct Backend {
     /// mean nothing.
     is_relayed: bool,
     is_draining: bool,
-    /// Whether its node takes part in failover.
-    has_failover: bool,
     /// Its IPv4 address on the ingress network, network byte order.
     name_be: u32,
     /// The longest inner packet.
@@ -206,8 +204,7 @@ fn open(cx: &mut Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
         // Its next packets must not follow the flow of an earlier connection.
         table::remove(&mut cx.ct.found);
     }
-    let is_offered =
-        failover::applies(cx.tcp_flags, port.published.backend_count) && backend.has_failover;
+    let is_offered = failover::applies(cx.tcp_flags, port.published.backend_count);
     let offer = Handoff {
         step: HandoffStep::Offer,
         hops: 0,
@@ -329,6 +326,5 @@ fn find_task(cx: &Context, backend: &mut Backend) -> bool {
     };
     scratch::copy(&mut backend.node, &task.node);
     backend.is_draining = task.flags & ENDPOINT_DRAINING != 0;
-    backend.has_failover = maps::peer_flags(cx, &task.node) & PEER_FAILOVER != 0;
     true
 }

@@ -39,7 +39,7 @@ fn secret() -> [u32; 2] {
 }
 
 /// Sends a reply that has passed the checks of VXLAN to the device. Returns `false` if there is none,
-/// or if a node of an earlier release has sent a frame that is not standard.
+/// or if the inner EtherType is one that prevents GRO.
 #[global]
 pub(super) fn hand_to_device(packet: Packet) -> Result<bool, DropReason> {
     let veth = config::decap_veth_ifindex();
