@@ -14,7 +14,7 @@ use alloc::{
 };
 use core::net::IpAddr;
 
-pub use nodes::{is_too_old, owned_addresses, unenforced_bans};
+pub use nodes::owned_addresses;
 pub use plan::BanPlan;
 use swarm_abi::Addr;
 
@@ -179,7 +179,6 @@ pub fn unchanged<'a>(
     BanOutcome {
         covering: bans.find(|ban| covers_any(*ban, &missing)),
         missing,
-        warning: None,
     }
 }
 

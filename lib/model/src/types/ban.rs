@@ -192,6 +192,4 @@ pub struct BanOutcome {
     pub missing: Vec<AddressRange>,
     /// A ban that still covers one of the ranges of a removal.
     pub covering: Option<AddressRange>,
-    /// Says which nodes do not enforce an addition.
-    pub warning: Option<String>,
 }
