@@ -6,7 +6,7 @@ use alloc::{borrow::ToOwned as _, format, string::String};
 use crate::{
     feature_level,
     store::Store,
-    types::{Node, Role},
+    types::{FeatureLevel, Node, Role},
 };
 
 /// The managers themselves, as in an automatic rollback.
@@ -14,6 +14,8 @@ pub const SWARM: &str = "system:swarm";
 /// Stored for a request whose client is not known. An empty author stands for [`SWARM`], whose
 /// transactions are by far the most.
 pub const UNKNOWN: &str = "?";
+/// From this level on, a transaction without an author is the managers' own.
+const AUTHORS: FeatureLevel = FeatureLevel(4);
 
 /// The author of a request that the manager `via` has taken from the client `name`. A uid means
 /// something only on its host.
@@ -34,12 +36,12 @@ pub fn of_join(role: Role) -> &'static str {
     }
 }
 
-/// The author to show for a transaction that is about to be applied to `store`. Managers of earlier
-/// releases write none, and drop those of others.
+/// The author to show for a transaction that is about to be applied to `store`. A log from before
+/// 0.4.0 has no authors.
 pub fn shown(stored: &str, store: &Store) -> Option<String> {
     match stored {
         UNKNOWN => None,
-        "" => (feature_level::of(store) >= feature_level::AUTHORS).then(|| SWARM.to_owned()),
+        "" => (feature_level::of(store) >= AUTHORS).then(|| SWARM.to_owned()),
         name => Some(name.to_owned()),
     }
 }
@@ -47,11 +49,7 @@ pub fn shown(stored: &str, store: &Store) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        fixtures::node,
-        store::Object,
-        types::{Cluster, FeatureLevel},
-    };
+    use crate::{fixtures::node, store::Object, types::Cluster};
 
     #[test]
     fn a_change_is_the_swarms_only_if_every_manager_would_have_named_its_user() {

@@ -1,26 +1,18 @@
-//! The drivers that each release has built in.
+//! The drivers that every agent has built in.
+
+use alloc::string::String;
 
 use crate::{
-    feature_level, logs,
-    types::{Drivers, FeatureLevel, LogDriver, NetworkDriver, VolumeDriver},
+    logs,
+    types::{Drivers, NetworkDriver, VolumeDriver},
 };
 
-/// These plugins and the built-in drivers of an agent of `level`, sorted by name.
-pub fn with_built_in(plugins: &Drivers, level: FeatureLevel) -> Drivers {
+/// These plugins and the built-in drivers, sorted by name.
+pub fn with_built_in(plugins: &Drivers) -> Drivers {
     let mut all = plugins.clone();
-    for name in logs::driver::drivers() {
-        let driver = LogDriver {
-            name: name.into(),
-            ..LogDriver::default()
-        };
-        if feature_level::needed_for_logs(Some(&driver)) <= level {
-            all.log.push(driver.name);
-        }
-    }
+    all.log.extend(logs::driver::drivers().map(String::from));
     for driver in &NetworkDriver::BUILT_IN {
-        if feature_level::needed_for_driver(driver) <= level {
-            all.network.push(driver.name().into());
-        }
+        all.network.push(driver.name().into());
     }
     all.volume.push(VolumeDriver::Local.name().into());
     for names in all.lists() {
@@ -35,19 +27,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_has_the_built_in_drivers_of_its_release_and_its_plugins() {
-        let earlier = with_built_in(&Drivers::default(), FeatureLevel(3));
-        assert_eq!(earlier.log, ["journald", "json-file", "local", "syslog"]);
-        let networks = ["bridge", "host", "macvlan", "null", "overlay"];
-        assert_eq!(earlier.network, networks);
-        assert_eq!(earlier.volume, ["local"]);
+    fn a_node_has_the_built_in_drivers_and_its_plugins() {
+        let built_in = with_built_in(&Drivers::default());
+        let logs = "awslogs fluentd gelf journald json-file local splunk syslog";
+        assert_eq!(built_in.log.join(" "), logs);
+        let networks = "bridge host ipvlan macvlan null overlay";
+        assert_eq!(built_in.network.join(" "), networks);
+        assert_eq!(built_in.volume, ["local"]);
+
         let plugins = Drivers {
             volume: ["rclone:latest".into(), "btrfs".into()].into(),
             ..Drivers::default()
         };
-        let all = with_built_in(&plugins, feature_level::CURRENT);
+        let all = with_built_in(&plugins);
         assert_eq!(all.volume, ["btrfs", "local", "rclone:latest"]);
-        assert!(all.contains(&earlier));
-        assert!(!earlier.contains(&plugins));
+        assert!(all.contains(&built_in));
+        assert!(!built_in.contains(&plugins));
     }
 }

@@ -165,7 +165,7 @@ impl ToJson<Resources, Struct> for types::NodeDescription {
 
 impl ToJson<Engine, Struct> for types::NodeDescription {
     fn to_json(&self) -> Engine {
-        let all = swarm_model::drivers::with_built_in(&self.plugins, self.feature_level);
+        let all = swarm_model::drivers::with_built_in(&self.plugins);
         let kinds = [
             ("Log", all.log),
             ("Network", all.network),

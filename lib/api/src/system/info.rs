@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarm_model::{feature_level, time::Timestamp};
+use swarm_model::time::Timestamp;
 
 use crate::{
     container::runtime_name,
@@ -212,8 +212,7 @@ impl Info {
         mut warnings: Vec<String>,
         now: Timestamp,
     ) -> Self {
-        let drivers =
-            swarm_model::drivers::with_built_in(&facts.socket_plugins, feature_level::CURRENT);
+        let drivers = swarm_model::drivers::with_built_in(&facts.socket_plugins);
         let label = |(key, value): (&String, &String)| format!("{key}={value}");
         let runtime = runtime_name(&facts.default_runtime);
         warnings.extend(facts.warnings.iter().map(|text| format!("WARNING: {text}")));

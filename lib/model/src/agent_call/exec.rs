@@ -5,7 +5,6 @@ use alloc::{format, string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    feature_level,
     id::TaskId,
     types::{Node, NodeState, Task, TaskState},
 };
@@ -67,12 +66,6 @@ pub fn exec_container<'a>(task: &'a Task, node: Option<&Node>) -> Result<&'a str
     let name = &agent.hostname;
     if state == NodeState::Down {
         return Err(format!("node {name} is down"));
-    }
-    if agent.feature_level < feature_level::AGENT_CALLS {
-        let release = feature_level::release(feature_level::AGENT_CALLS);
-        return Err(format!(
-            "node {name} is too old to run commands for a manager: upgrade it to version {release}"
-        ));
     }
     Ok(&container.container_id)
 }

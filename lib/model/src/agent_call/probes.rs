@@ -42,7 +42,7 @@ pub struct ProbePartner {
     /// Its data path address.
     pub address: IpAddr,
     pub encrypts: bool,
-    /// Whether the partner takes bursts of TCP at the port of the mesh.
+    /// Always true. An agent of 0.6.0 sends bursts of TCP only to a partner that has it.
     pub takes_bursts: bool,
 }
 
@@ -52,7 +52,7 @@ pub struct ProbeObservations {
     pub links: Vec<ProbeLink>,
     /// The source of the last VXLAN packet that it has dropped meanwhile as from an unknown node.
     pub unknown_sender: Option<IpAddr>,
-    /// The node's interface to the other nodes. Agents of 0.4.0 leave it empty.
+    /// The node's interface to the other nodes.
     pub interface: String,
     /// The partners through which every burst of TCP was lost.
     pub lost_bursts: Vec<LostBurst>,
@@ -83,7 +83,7 @@ pub struct ProbeLink {
     pub longest_request: u16,
     /// The shortest round-trip time.
     pub rtt: Option<Duration>,
-    /// The share of probes that did not return, once the path had passed. Agents of 0.4.0 report 0.
+    /// The share of probes that did not return, once the path had passed.
     pub loss_percent: u16,
 }
 

@@ -124,7 +124,7 @@ pub struct EndpointInfo {
     /// The node where it runs.
     pub node: NodeId,
     /// The task; `None` for a node's own ingress address. A standalone container has the beginning
-    /// of its identifier here, so that agents of 0.2.0 do not take it for a node.
+    /// of its identifier here, so that it is not taken for a node.
     pub task: Option<TaskId>,
     /// The service; `None` for all but tasks.
     pub service: Option<ServiceId>,
@@ -134,8 +134,8 @@ pub struct EndpointInfo {
     pub serving: bool,
     /// Whether it is about to stop: it keeps its connections and gets no new ones.
     pub draining: bool,
-    /// How many connections it gets beside the others of its service. 0 is sent by managers of an
-    /// earlier release, and means 1.
+    /// How many connections it gets beside the others of its service. 0 means 1: the stored
+    /// assignments of an earlier release have no weights.
     pub weight: u32,
     /// Whether it is Starting only because it does not listen yet. Its peers can resolve it.
     pub discoverable: bool,
@@ -234,7 +234,8 @@ pub struct ServiceInfo {
     pub ports: Vec<PortConfig>,
     /// The labels that concern its connections, see [`crate::labels`].
     pub labels: Labels,
-    /// The labels of its policy, if that has rules by DNS name. [`Self::labels`] lacks those rules.
+    /// The labels of its policy, if that has rules by DNS name. A leader of 0.6.0 leaves those rules
+    /// out of [`Self::labels`].
     #[serde(skip_serializing_if = "Labels::is_empty")]
     pub policy_with_domains: Labels,
     /// A [digest](crate::labels::policy::digest) of each of its labels, for the rules that name one.
@@ -325,7 +326,7 @@ pub struct Peer {
     pub hostname: String,
     /// Its address on the underlay.
     pub data_path_addr: IpAddr,
-    /// What its agent can do.
+    /// The feature level of its agent, as of its last session.
     pub feature_level: FeatureLevel,
     /// With which to encrypt what is sent to it on encrypted networks.
     pub tunnel_keys: Vec<TunnelKey>,

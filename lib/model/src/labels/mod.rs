@@ -5,7 +5,6 @@
 //! | `table` | every `swarm.*` label, with its kinds of object and its parser |
 //! | `review` | what is refused, and what gets a warning |
 //! | `near_miss` | the labels that an unknown name may stand for |
-//! | `spellings` | the values that the previous release cannot read |
 //! | `traffic`, `policy`, `volume`, `backup`, `node_wait`, `cron`, `rebalance`, `sleep`, `start` | what the values mean |
 
 pub mod backup;
@@ -17,7 +16,6 @@ pub mod policy;
 pub mod rebalance;
 pub mod review;
 pub mod sleep;
-pub(crate) mod spellings;
 pub mod start;
 pub mod table;
 #[cfg(test)]
@@ -42,21 +40,12 @@ pub fn in_force(service: &Service) -> Cow<'_, Labels> {
     Cow::Owned(labels)
 }
 
-/// What agents get of a service's labels.
+/// Those labels of a service that agents get.
 pub fn in_force_for_agents(service: &Service) -> Labels {
-    for_agents(&in_force(service))
-}
-
-/// Those labels of a service that agents get. Agents of earlier releases would take
-/// [`traffic::is_per_packet`] for a mistake, and close the service's ports. They translate each
-/// packet anyway.
-fn for_agents(all: &Labels) -> Labels {
-    let mut ours = traffic::labels(all);
-    ours.retain(|name, value| !traffic::says_per_packet((name, value)));
+    let all = in_force(service);
+    let mut ours = traffic::labels(&all);
     let policies = all.iter().filter(|(name, _)| policy::is_label(name));
     ours.extend(policies.map(|(name, value)| (name.clone(), value.clone())));
-    spellings::respell_for_agents(&mut ours);
-    policy::domain::remove_domains(&mut ours);
     ours
 }
 

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::{
     policy::unmatched::{self, Services},
     review::{check, container_warnings, form, network_warnings, service_warnings, warnings},
-    table::{Kind, LABELS},
+    table::{Kind, LABELS, find},
 };
 use crate::{
     standalone::{Definition, networking::PortBinding},
@@ -239,6 +239,33 @@ proptest! {
         let refusal = check(Kind::Task, &labels).err();
         for text in warnings(Kind::Task, &labels).into_iter().chain(refusal) {
             prop_assert!(text.contains(&name), "{}", text);
+        }
+    }
+}
+
+#[test]
+fn labels_share_their_spellings() {
+    for (name, values) in [
+        ("node.wait", &["90m", "1h30m", "always", ""][..]),
+        ("volume.max-downtime", &["90s", "1.5m"]),
+        ("traffic.drain-timeout", &["1s", "500ms"]),
+        ("cron.timeout", &["1h30m", "1d"]),
+        ("cron.deadline", &["1h", ""]),
+        ("cron.suspend", &["true", "yes"]),
+        ("cron.schedule", &["*/5 * * * *", "0/5 * * * *"]),
+        ("cron.schedule", &["@daily", "@every 1h"]),
+        ("container.privileged", &["false", "0"]),
+        ("container.devices", &["", "/dev/fuse,"]),
+        ("network.encrypted", &["true", "True"]),
+        ("traffic.allow.80", &["::1, ::2", "::1,"]),
+        ("policy.allow", &["a, b", "a,,b"]),
+        ("start.after", &["db:healthy", ""]),
+    ] {
+        let name = format!("swarm.{name}");
+        let kind = find(&name).unwrap().of[0];
+        for value in values {
+            let labels = Labels::from([(name.clone(), (*value).into())]);
+            assert_eq!(check(kind, &labels), Ok(()), "{name}={value}");
         }
     }
 }

@@ -145,14 +145,8 @@ pub fn is_per_packet(all: &Labels) -> bool {
     all.iter().any(says_per_packet)
 }
 
-pub(super) fn says_per_packet((name, value): (&String, &String)) -> bool {
+fn says_per_packet((name, value): (&String, &String)) -> bool {
     name.strip_prefix(PREFIX) == Some(TRANSLATE) && value == PACKET
-}
-
-/// Whether agents before level 3 would take a label for a mistake.
-pub(crate) fn is_of_level_3(name: &str, value: &str) -> bool {
-    let name = name.strip_prefix(PREFIX).unwrap_or_default();
-    name == SOURCE || (name.starts_with(ALLOW) && value.contains(':'))
 }
 
 /// Longest time that a task of a service with these labels drains before it is stopped.

@@ -5,7 +5,6 @@ use alloc::{collections::BTreeMap, vec::Vec};
 
 use crate::{
     agent_call::ImageInfo,
-    feature_level,
     id::NodeId,
     image_reference::{self, ImageReference},
     types::{LocalImage, Node, NodeState, Role},
@@ -34,16 +33,9 @@ fn is_manager(node: &Node) -> bool {
     node.spec.role == Role::Manager
 }
 
-/// The nodes to ask for a name. None while a manager is of a release that would lose the result.
+/// The nodes to ask for a name.
 pub fn nodes_to_ask(nodes: &[Node]) -> Vec<NodeId> {
-    let is_older = |node: &Node| {
-        let level = node.description.as_ref().map(|found| found.feature_level);
-        level.is_some_and(|level| level < feature_level::LOCAL_IMAGES)
-    };
-    if nodes.iter().any(|node| is_manager(node) && is_older(node)) {
-        return Vec::new();
-    }
-    let asked = nodes.iter().filter(|node| is_up(node) && !is_older(node));
+    let asked = nodes.iter().filter(|node| is_up(node));
     asked.map(|node| node.id.clone()).collect()
 }
 

@@ -177,8 +177,8 @@ const SHARED_SUBNETS: FeatureLevel = FeatureLevel(2);
 
 /// Whether two networks may share addresses. Every node has an address on the ingress network
 /// itself, so none may share that network's.
-pub fn may_share(level: FeatureLevel, one: &NetworkSpec, other: &NetworkSpec) -> bool {
-    level >= SHARED_SUBNETS && !one.ingress && !other.ingress
+pub const fn may_share(one: &NetworkSpec, other: &NetworkSpec) -> bool {
+    !one.ingress && !other.ingress
 }
 
 /// Fails if there would be a second ingress network, or two networks with overlapping subnets that
@@ -195,7 +195,7 @@ fn check_network(store: &Store, network: &Network) -> Result<(), Conflict> {
         .map_or(SHARED_SUBNETS, |found| found.feature_level);
     for subnet in subnets(network) {
         let clashes = |other: &&Network| {
-            !may_share(level, &network.spec, &other.spec)
+            (level < SHARED_SUBNETS || !may_share(&network.spec, &other.spec))
                 && subnets(other).any(|taken| taken.overlaps(subnet))
         };
         if let Some(other) = others().find(clashes) {

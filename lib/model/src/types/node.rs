@@ -154,7 +154,7 @@ impl Node {
         description.is_some_and(|found| found.shutting_down)
     }
 
-    /// Whether its agent has reported the host's addresses. Those before 0.4.0 do not.
+    /// Whether its agent has reported the host's addresses. A description from before 0.4.0 has none.
     pub fn has_reported_addresses(&self) -> bool {
         (self.description.as_ref()).is_some_and(|found| !found.addresses.is_empty())
     }
@@ -199,7 +199,7 @@ pub struct NodeDescription {
     pub resources: Resources,
     /// What the host has besides, as its operator says.
     pub generic_resources: Vec<GenericResource>,
-    /// Random, and new whenever the host boots. Releases before 0.6.0 neither report nor keep it.
+    /// Random, and new whenever the host boots. Empty in a description from before 0.6.0.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub boot_id: String,
     /// Version of the agent.
@@ -208,7 +208,8 @@ pub struct NodeDescription {
     pub engine_labels: Labels,
     /// Certificate facts shown in `node inspect`.
     pub tls: NodeTls,
-    /// The highest feature level that the agent supports. Agents of the first release report none.
+    /// The highest feature level that the agent supports. A stored description may have any level
+    /// until its agent returns.
     pub feature_level: FeatureLevel,
     /// Ports that host processes have bound, in order. There a published port does not reach its
     /// service.
@@ -226,12 +227,12 @@ pub struct NodeDescription {
     pub ejections: Vec<Ejection>,
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,
-    /// The plugins that the node can use. Its built-in drivers follow from its feature level.
+    /// The plugins that the node can use. The built-in drivers are not listed.
     pub plugins: super::Drivers,
     /// The devices and privileges that its tasks may ask for.
     #[serde(skip_serializing_if = "super::DeviceOffer::is_empty")]
     pub devices: super::DeviceOffer,
-    /// The faults that its agent has found. A manager of 0.4.0 drops them.
+    /// The faults that its agent has found.
     #[serde(skip_serializing_if = "super::HostFindings::is_empty")]
     pub findings: super::HostFindings,
 }

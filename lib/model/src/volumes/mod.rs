@@ -10,8 +10,8 @@ mod user;
 mod warnings;
 
 pub use mounts::{
-    MAX_TRACKED_REPLICAS, Mounted, followed, is_enabled, is_name, live_tasks, mounted, policy_for,
-    policy_of, prototype,
+    MAX_TRACKED_REPLICAS, Mounted, followed, is_name, live_tasks, mounted, policy_for, policy_of,
+    prototype,
 };
 pub use report::{VolumeFact, VolumeReport};
 pub use shrinkage::shrinkage;

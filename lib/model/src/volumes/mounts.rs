@@ -139,7 +139,7 @@ pub fn policy_for(
         || (own == VolumePolicy::Prefer
             && (tasks <= 1 || mount.is_per_slot || has_label || is_first));
     let is_shared = volume.is_some_and(|volume| volume.data == VolumeData::Shared);
-    (is_followed && !is_shared && is_enabled(draft)).then_some(policy)
+    (is_followed && !is_shared).then_some(policy)
 }
 
 /// The volumes that a task follows, each with its policy.
@@ -166,10 +166,4 @@ pub fn live_tasks<'d>(
         (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
             && mounted(task).iter().any(|mount| mount.name == name)
     })
-}
-
-/// Whether every manager can store homes.
-pub fn is_enabled(draft: &Draft<'_>) -> bool {
-    let level = draft.cluster().map(|cluster| cluster.feature_level);
-    level >= Some(crate::feature_level::VOLUMES)
 }

@@ -6,7 +6,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::{Ipv4Addr, Ipv6Addr};
 
 use swarm_model::{
-    feature_level, host_routes,
+    host_routes,
     id::NetworkId,
     local_networks::{first_free, seed},
     store::{Draft, Store, may_share, subnets},
@@ -25,10 +25,8 @@ pub fn clashing_network<'a>(
     spec: &NetworkSpec,
     subnet: Subnet,
 ) -> Option<&'a Network> {
-    let level = feature_level::of(store);
     store.networks().find(|network| {
-        !may_share(level, spec, &network.spec)
-            && subnets(network).any(|other| other.overlaps(subnet))
+        !may_share(spec, &network.spec) && subnets(network).any(|other| other.overlaps(subnet))
     })
 }
 
@@ -73,8 +71,7 @@ pub(crate) fn allocate_network(
     if !is_pending(&network) {
         return Ok(());
     }
-    let ipv6 =
-        (network.spec.ipv6.clone()).or_else(|| network.spec.ingress.then(Default::default));
+    let ipv6 = (network.spec.ipv6.clone()).or_else(|| network.spec.ingress.then(Default::default));
     let ipv6 = ipv6.map(|config| config.allocate(seed(id.as_str())));
     if let Some(allocation) = &mut network.allocation {
         allocation.ipv6 = ipv6;
@@ -102,12 +99,9 @@ fn choose_subnet(draft: &Draft<'_>, network: &Network) -> Result<Subnet, Allocat
     }
     let others = draft.networks().filter(|other| other.id != network.id);
     if let Some(subnet) = network.named_subnet() {
-        let level = draft
-            .cluster()
-            .map_or(feature_level::CURRENT, |found| found.feature_level);
         let allocated = |other: &&Network| {
             let given = other.allocation.as_ref();
-            !may_share(level, &network.spec, &other.spec)
+            !may_share(&network.spec, &other.spec)
                 && given.is_some_and(|given| given.subnet.overlaps(subnet))
         };
         return match others.into_iter().find(allocated) {

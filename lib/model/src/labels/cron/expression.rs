@@ -70,11 +70,6 @@ pub(super) fn parse(text: &str) -> Result<Expression, String> {
     })
 }
 
-/// Whether 0.4.0 cannot read an expression.
-pub(in crate::labels) fn has_new_syntax(text: &str) -> bool {
-    parse(text).is_ok() && with_croner(text, false).is_err()
-}
-
 pub(super) fn zone(name: &str) -> Option<TimeZone> {
     let found = TimeZoneDatabase::bundled().get(name).ok();
     found.filter(|zone| !zone.is_unknown())

@@ -16,7 +16,6 @@ use crate::{
     time::Timestamp,
     types::{Labels, ServiceMode, ServiceSpec},
 };
-pub(super) use expression::has_new_syntax;
 pub use schedule::{Schedule, show};
 
 /// The start of every label of a cron job. The labels `swarm.cronjob.*` are another tool's.
@@ -129,7 +128,7 @@ fn duration(text: &str) -> Result<Option<Duration>, String> {
 }
 
 /// One of the labels of a cron job, if there is any.
-pub fn any_label(labels: &Labels) -> Option<&str> {
+fn any_label(labels: &Labels) -> Option<&str> {
     let mut names = [SCHEDULE, TIMEZONE, OVERLAP, DEADLINE, TIMEOUT, SUSPEND].into_iter();
     names.find(|name| labels.contains_key(*name))
 }

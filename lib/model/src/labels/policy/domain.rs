@@ -105,18 +105,6 @@ pub fn has_domains(labels: &Labels) -> bool {
     items.any(is_domain_rule)
 }
 
-/// Removes those rules. An agent before 0.6.0 cannot read them, and would deny everything.
-pub(in crate::labels) fn remove_domains(labels: &mut Labels) {
-    for (_, list) in labels.iter_mut().filter(|it| it.0.starts_with(EGRESS)) {
-        let (domains, others): (Vec<_>, Vec<_>) =
-            swarm_go::value::list(list).partition(|it| is_domain_rule(it));
-        if !domains.is_empty() {
-            let rest = others.join(",");
-            *list = if rest.is_empty() { "none".into() } else { rest };
-        }
-    }
-}
-
 fn is_domain_rule(item: &str) -> bool {
     Rule::parse(EGRESS, item).is_ok_and(|rule| matches!(rule.selector, Selector::Domain(_)))
 }
@@ -226,16 +214,14 @@ mod tests {
     }
 
     #[test]
-    fn an_older_agent_gets_only_the_other_rules() {
-        for (rules, left) in [
-            ("a.test:443,192.0.2.7,*.b.test,nodes", "192.0.2.7,nodes"),
-            ("a.test", "none"),
-            ("192.0.2.7, nodes", "192.0.2.7, nodes"),
+    fn a_rule_by_name_is_found_among_other_rules() {
+        for (rules, expected) in [
+            ("192.0.2.7,*.b.test,nodes", true),
+            ("a.test:443", true),
+            ("192.0.2.7, nodes", false),
         ] {
-            let mut labels = service(EGRESS, rules).annotations.labels;
-            assert_eq!(has_domains(&labels), rules != left);
-            remove_domains(&mut labels);
-            assert_eq!(labels[EGRESS], left);
+            let labels = service(EGRESS, rules).annotations.labels;
+            assert_eq!(has_domains(&labels), expected, "{rules}");
         }
     }
 

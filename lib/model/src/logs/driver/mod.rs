@@ -255,24 +255,6 @@ pub fn with_default(own: Option<LogDriver>, default: Option<&LogDriver>) -> Opti
     Some(merged)
 }
 
-/// Whether a driver sends to a [`Collector`].
-pub(crate) fn is_collector(driver: &LogDriver) -> bool {
-    Collector::DRIVERS.contains(&driver.name.as_str())
-}
-
-/// Whether releases before 0.3.0 accept a driver's options.
-pub(crate) fn is_known_before_level_3(driver: &LogDriver) -> bool {
-    driver
-        .options
-        .iter()
-        .all(|(name, value)| match name.as_str() {
-            _ if driver.name == NO_LOG => false,
-            "tag" => tag::is_known_before_level_3(value),
-            "max-size" | "max-file" | "labels" | "env" => true,
-            other => other.starts_with("syslog-") && other != TLS_SKIP_VERIFY,
-        })
-}
-
 /// Docker's default for `max-buffer-size`, in bytes.
 const DEFAULT_BUFFER: u64 = 1_000_000;
 

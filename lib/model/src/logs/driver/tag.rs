@@ -70,13 +70,3 @@ pub(super) fn render(template: &str, fields: &TagFields<'_>) -> Result<String, L
     }
     Ok(text + rest)
 }
-
-/// Whether releases before 0.3.0 can fill in a template.
-pub(super) fn is_known_before_level_3(template: &str) -> bool {
-    const FIELDS: [&str; 5] = [".ID", ".FullID", ".Name", ".ImageName", ".DaemonName"];
-    let mut actions = template
-        .split("{{")
-        .skip(1)
-        .filter_map(|rest| rest.split_once("}}"));
-    actions.all(|(action, _rest)| FIELDS.contains(&action.trim()))
-}

@@ -293,19 +293,3 @@ fn the_default_of_a_node_completes_a_driver_of_the_same_name() {
         assert_eq!(with_default(own, Some(&default)).as_ref(), Some(expected));
     }
 }
-
-#[test]
-fn options_that_earlier_releases_refuse_are_recognised() {
-    for (name, option, expected) in [
-        ("", ("max-size", "1m"), true),
-        ("", ("tag", "{{ .Name }}/{{.ID}}"), true),
-        ("syslog", (TLS_CERT, "/cert"), true),
-        ("", ("tag", "{{.ID}}{{.ImageID}}"), false),
-        ("", ("compress", "false"), false),
-        ("syslog", (TLS_SKIP_VERIFY, "true"), false),
-        ("none", ("max-size", "1m"), false),
-    ] {
-        let known = is_known_before_level_3(&driver(name, &[option]));
-        assert_eq!(known, expected, "{option:?}");
-    }
-}

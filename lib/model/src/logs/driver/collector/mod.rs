@@ -31,9 +31,6 @@ pub enum Collector {
 }
 
 impl Collector {
-    /// The names of their drivers.
-    pub(super) const DRIVERS: [&str; 4] = ["awslogs", "fluentd", "gelf", "splunk"];
-
     /// `None` for a driver of another kind.
     pub(super) fn of(
         driver: &LogDriver,
