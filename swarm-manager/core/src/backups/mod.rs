@@ -35,7 +35,7 @@ use swarm_model::{
     },
 };
 
-use crate::scheduler::Placements;
+use crate::volume_moves::Scheduler;
 pub(crate) use hold::{lack, without_held};
 pub use jobs::{DueJob, call_for, jobs};
 
@@ -97,7 +97,7 @@ pub(crate) fn location(spec: &FileSpec) -> u64 {
 /// Returns when to call it again even if nothing happens.
 pub(crate) fn drive(
     draft: &mut Draft<'_>,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
     rng: &mut dyn Random,
 ) -> Option<Timestamp> {
     let (settings, stored) = (settings(draft.base()), records(draft.cluster()));
@@ -108,7 +108,7 @@ pub(crate) fn drive(
     let run = settings
         .filter(|_| is_current)
         .and_then(|it| runs::drive(draft, &mut backups, &it.schedule));
-    let restore = restores::drive(draft, &mut backups, placements);
+    let restore = restores::drive(draft, &mut backups, scheduler);
     put(draft, backups);
     run.into_iter().chain(restore).min()
 }

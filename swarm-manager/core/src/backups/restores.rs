@@ -11,8 +11,7 @@ use swarm_model::{
 };
 
 use crate::{
-    scheduler::Placements,
-    volume_moves::Group,
+    volume_moves::{Group, Scheduler},
     volumes::{epoch_at, hostname, is_searched},
 };
 
@@ -64,12 +63,12 @@ pub(crate) fn conflict(draft: &Draft<'_>, restore: &VolumeRestore) -> Option<Str
 pub(super) fn drive(
     draft: &mut Draft<'_>,
     backups: &mut Backups,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
 ) -> Option<Timestamp> {
     let now = draft.now();
     let forgotten = |it: &VolumeRestore| now.end_of_pause(it.ended, LISTED_FOR);
     for restore in backups.restores.iter_mut().filter(|it| it.is_pending()) {
-        if let Err(error) = advance(draft, restore, placements) {
+        if let Err(error) = advance(draft, restore, scheduler) {
             restore.end(error, now);
         }
     }
@@ -79,7 +78,7 @@ pub(super) fn drive(
         is_needed && (it.is_pending() || forgotten(it).is_some())
     });
     if backups.recovery.as_ref().is_none_or(|it| it.is_resumed) {
-        begin_awaited(draft, backups, placements);
+        begin_awaited(draft, backups, scheduler);
     }
     backups.restores.iter().filter_map(forgotten).min()
 }
@@ -87,7 +86,7 @@ pub(super) fn drive(
 fn advance(
     draft: &Draft<'_>,
     restore: &mut VolumeRestore,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
 ) -> Result<(), String> {
     conflict(draft, restore).map_or(Ok(()), Err)?;
     if restore.phase == RestorePhase::Placing {
@@ -97,7 +96,7 @@ fn advance(
             .unwrap_or_default();
         let nodes = targets(
             draft,
-            placements,
+            scheduler,
             &first,
             restore.request.new_name.is_empty(),
         )?;
@@ -120,7 +119,7 @@ pub(crate) fn is_up(draft: &Draft<'_>, id: &NodeId) -> bool {
 /// beside it, or else a node with room for its tasks if they are to follow.
 fn targets(
     draft: &Draft<'_>,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
     first: &Volume,
     has_tasks: bool,
 ) -> Result<Vec<NodeId>, String> {
@@ -132,9 +131,9 @@ fn targets(
     if !has_tasks {
         group.tasks.clear();
     }
-    let mut nodes = group.targets(draft, placements)?;
+    let mut nodes = group.targets(draft, scheduler)?;
     nodes.retain(|it| it.accepts_tasks());
-    let best = (group.best_of(draft, placements, &nodes)).ok_or("no node is ready")?;
+    let best = (group.best_of(draft, scheduler, &nodes)).ok_or("no node is ready")?;
     nodes.sort_by_key(|it| it.id != best);
     Ok(nodes.into_iter().map(|it| it.id.clone()).collect())
 }
@@ -146,7 +145,7 @@ pub(crate) fn is_fetchable(volume: &Volume) -> bool {
 
 /// Begins the restores of a recovery, one for each node at a time. A copy that has survived on a
 /// node wins, so the nodes are asked first.
-fn begin_awaited(draft: &mut Draft<'_>, backups: &mut Backups, placements: &Placements) {
+fn begin_awaited(draft: &mut Draft<'_>, backups: &mut Backups, scheduler: &dyn Scheduler) {
     let awaited = draft.volumes().filter(|it| is_fetchable(it));
     let awaited: Vec<String> = awaited.map(|it| it.name.clone()).collect();
     for name in awaited {
@@ -164,7 +163,7 @@ fn begin_awaited(draft: &mut Draft<'_>, backups: &mut Backups, placements: &Plac
         if backups.restores.len() >= MAX_RESTORES || draft.is_full() {
             return;
         }
-        let found = targets(draft, placements, &first, true);
+        let found = targets(draft, scheduler, &first, true);
         let pending = backups.restores.iter().filter(|it| it.is_pending());
         let busy: BTreeSet<&NodeId> = pending.map(|it| &it.node).collect();
         if let Some(node) = found.iter().flatten().find(|it| !busy.contains(it)) {

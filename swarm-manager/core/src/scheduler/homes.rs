@@ -10,8 +10,13 @@ use swarm_model::{
     types::{Availability, Condition, ConditionKind, Node, NodeState, Task},
 };
 
-use super::{Placements, explain::Reason, filter::Filters, replacement::usage_for};
-use crate::volumes::{Place, hostname, places, returning};
+use super::{
+    Placements, explain::Reason, filter::Filters, replacement::usage_for, spread::Ranking,
+};
+use crate::{
+    volume_moves::Scheduler,
+    volumes::{Place, hostname, places, returning},
+};
 
 /// What becomes of a task with volumes.
 pub(super) enum Verdict {
@@ -122,25 +127,39 @@ fn advice(draft: &Draft<'_>, node: &Node, has_deadline: bool) -> String {
     }
 }
 
-/// Why a node cannot take all of these tasks.
-pub(crate) fn room_for(
-    draft: &Draft<'_>,
-    placements: &Placements,
-    tasks: &[Task],
-    node: &Node,
-) -> Result<(), &'static str> {
-    if !node.accepts_tasks() {
-        return Err(describe(Reason::NotReady, node));
+impl Scheduler for Placements {
+    fn room_for(&self, draft: &Draft<'_>, tasks: &[Task], node: &Node) -> Result<(), &'static str> {
+        if !node.accepts_tasks() {
+            return Err(describe(Reason::NotReady, node));
+        }
+
+        let mut usage = self.usage(&node.id).clone();
+        for task in tasks {
+            let filters = Filters::new(task, draft);
+            let checked = filters.check(node, &usage);
+            checked.map_err(|reason| describe(reason, node))?;
+            let claimed: Vec<_> = filters.generic(node, &usage).unwrap_or_default();
+            usage.add(task, &claimed);
+        }
+        Ok(())
     }
-    let mut usage = placements.usage(&node.id).clone();
-    for task in tasks {
-        let filters = Filters::new(task, draft);
-        let checked = filters.check(node, &usage);
-        checked.map_err(|reason| describe(reason, node))?;
-        let claimed: Vec<_> = filters.generic(node, &usage).unwrap_or_default();
-        usage.add(task, &claimed);
+
+    fn best_node(
+        &self,
+        task: &Task,
+        nodes: &[&Node],
+        arriving: &[NodeId],
+        now: Timestamp,
+    ) -> Option<NodeId> {
+        let sick = nodes.iter().filter(|node| node.is_sick());
+        let sick = sick.map(|node| node.id.clone()).collect();
+
+        let mut ranking = Ranking::new(task, nodes, &sick, self, now);
+        for node in arriving {
+            ranking.placed(node);
+        }
+        ranking.best()
     }
-    Ok(())
 }
 
 pub(super) fn describe(reason: Reason, node: &Node) -> &'static str {

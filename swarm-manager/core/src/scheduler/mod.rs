@@ -33,12 +33,11 @@ use explain::{Reason, Refusals};
 pub(crate) use failed_starts::is_fault_of_node;
 use filter::Filters;
 use homes::Verdict;
-pub(crate) use homes::room_for;
 pub(crate) use placements::Placements;
 use replacement::{Predecessors, usage_for};
 pub(crate) use replacement::{fits_after_updates, fits_beside, fits_now};
 pub(crate) use sick_nodes::{excuse_failed_start, is_stranded, skipped_by_update};
-pub(crate) use spread::Ranking;
+use spread::Ranking;
 
 /// Places the waiting tasks. The status of those that fit no node says why. Returns when the first
 /// wait for a node ends.

@@ -14,8 +14,7 @@ use swarm_model::{
 
 use super::{edit, reports::end_cycle};
 use crate::{
-    scheduler::Placements,
-    volume_moves::Group,
+    volume_moves::{Group, Scheduler},
     volumes::{epoch_at, hostname},
 };
 
@@ -97,7 +96,7 @@ fn due(
 /// Returns when to call it again.
 pub(super) fn begin_if_due(
     draft: &mut Draft<'_>,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
     name: &str,
     schedule: &Schedule,
     busy: &mut BTreeSet<NodeId>,
@@ -115,7 +114,7 @@ pub(super) fn begin_if_due(
     let home = volume.node.clone();
     let is_new = |target: &NodeId| *target != standby.node && !standby.full_nodes.contains(target);
     let is_due = |target: &NodeId| due <= now || (leaves && is_new(target));
-    match plan(draft, placements, volume, standby) {
+    match plan(draft, scheduler, volume, standby) {
         Ok((group, target))
             if is_due(&target) && !busy.contains(&home) && !busy.contains(&target) =>
         {
@@ -139,7 +138,7 @@ pub(super) fn begin_if_due(
 /// The group and its target, or why there can be no cycle.
 fn plan(
     draft: &Draft<'_>,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
     volume: &Volume,
     standby: &Standby,
 ) -> Result<(Group, NodeId), String> {
@@ -164,11 +163,11 @@ fn plan(
             && !standby.is_requested
             && draft.now().since(node.status.since) < node_wait::AT_HOME
     };
-    let best = || group.best_target(draft, placements, &standby.full_nodes);
+    let best = || group.best_target(draft, scheduler, &standby.full_nodes);
     let target = match present {
         Some(node) if is_up(draft, &node.id) => {
             let fits = node.status.state != NodeState::Ready
-                || group.check_target(draft, placements, node).is_ok();
+                || group.check_target(draft, scheduler, node).is_ok();
             // A copy on a node without room for the tasks is better than none.
             (!fits || standby.full_nodes.contains(&node.id))
                 .then(best)

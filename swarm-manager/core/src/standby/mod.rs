@@ -18,7 +18,7 @@ use swarm_model::{
     types::{NodeState, Standby, Volume, VolumeData},
 };
 
-use crate::scheduler::Placements;
+use crate::volume_moves::Scheduler;
 pub(crate) use reports::take_report;
 
 /// The first service of a volume that has the label, and its schedule.
@@ -34,7 +34,7 @@ pub(crate) fn schedule(draft: &Draft<'_>, volume: &Volume) -> Option<(String, Sc
 }
 
 /// Returns when to call it again even if nothing happens.
-pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Timestamp> {
+pub(crate) fn drive(draft: &mut Draft<'_>, scheduler: &dyn Scheduler) -> Option<Timestamp> {
     let (mut turns, mut busy) = (Vec::new(), BTreeSet::new());
     for volume in draft.volumes() {
         let (standby, label) = (volume.standby.as_ref(), schedule(draft, volume));
@@ -61,7 +61,7 @@ pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Ti
         });
         if let Some(schedule) = schedule {
             wakes.extend(cycles::begin_if_due(
-                draft, placements, &name, &schedule, &mut busy,
+                draft, scheduler, &name, &schedule, &mut busy,
             ));
         } else if let Some(volume) = draft.volume(&name).and_then(|it| without_label(draft, it)) {
             draft.put_volume(volume);

@@ -20,10 +20,8 @@ use swarm_model::{
     volumes::{followed, mounted, prototype},
 };
 
-use crate::{
-    scheduler::{Placements, Ranking, room_for},
-    volumes::{hostname, immovable_data, raise_epoch},
-};
+use super::Scheduler;
+use crate::volumes::{hostname, immovable_data, raise_epoch};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
@@ -174,7 +172,7 @@ impl Group {
     pub(crate) fn check_target(
         &self,
         draft: &Draft<'_>,
-        placements: &Placements,
+        scheduler: &dyn Scheduler,
         target: &Node,
     ) -> Result<(), String> {
         let name = hostname(draft, &target.id);
@@ -191,20 +189,21 @@ impl Group {
                 "{name} has other data of volume {volume}: choose a copy with `volume adopt {volume} NODE` first"
             ));
         }
-        room_for(draft, placements, &self.tasks, target).map_err(|why| format!("{name} {why}"))
+        let room = scheduler.room_for(draft, &self.tasks, target);
+        room.map_err(|why| format!("{name} {why}"))
     }
 
     /// The other nodes that can take the group, or their reasons if all refuse it.
     pub(crate) fn targets<'d>(
         &self,
         draft: &'d Draft<'_>,
-        placements: &Placements,
+        scheduler: &dyn Scheduler,
     ) -> Result<Vec<&'d Node>, String> {
         const NAMED: usize = 3;
         let (mut fitting, mut refusals) = (Vec::new(), Vec::new());
         let others = draft.nodes().filter(|it| it.id != self.home);
         for node in others.filter(|it| !it.is_replaced()) {
-            match self.check_target(draft, placements, node) {
+            match self.check_target(draft, scheduler, node) {
                 Ok(()) => fitting.push(node),
                 Err(reason) => refusals.push(reason),
             }
@@ -220,14 +219,14 @@ impl Group {
     pub(crate) fn best_target(
         &self,
         draft: &Draft<'_>,
-        placements: &Placements,
+        scheduler: &dyn Scheduler,
         failed: &[NodeId],
     ) -> Result<NodeId, String> {
-        let mut nodes = self.targets(draft, placements)?;
+        let mut nodes = self.targets(draft, scheduler)?;
         let turn = |node: &&Node| failed.iter().position(|id| *id == node.id);
         let first = nodes.iter().map(turn).min();
         nodes.retain(|node| Some(turn(node)) == first);
-        let best = self.best_of(draft, placements, &nodes);
+        let best = self.best_of(draft, scheduler, &nodes);
         best.ok_or_else(|| String::from("there is no other node"))
     }
 
@@ -236,7 +235,7 @@ impl Group {
     pub(crate) fn best_of(
         &self,
         draft: &Draft<'_>,
-        placements: &Placements,
+        scheduler: &dyn Scheduler,
         nodes: &[&Node],
     ) -> Option<NodeId> {
         let own: BTreeSet<_> = self.tasks.iter().map(|it| (&it.service, it.slot)).collect();
@@ -247,16 +246,9 @@ impl Group {
             Some((task.clone(), peers))
         });
         let (task, peers) = with_peers.max_by_key(|it| it.1.len()).unwrap_or_default();
-        let sick = nodes
-            .iter()
-            .filter(|it| it.is_sick())
-            .map(|it| it.id.clone())
-            .collect();
-        let mut ranking = Ranking::new(&task, nodes, &sick, placements, draft.now());
-        for node in peers.iter().filter_map(|it| destination(draft, it)) {
-            ranking.placed(&node);
-        }
-        ranking.best()
+        let arriving = peers.iter().filter_map(|peer| destination(draft, peer));
+        let arriving: Vec<NodeId> = arriving.collect();
+        scheduler.best_node(&task, nodes, &arriving, draft.now())
     }
 
     /// Writes the first phase.

@@ -7,11 +7,12 @@
 //! ```
 //!
 //! `group` finds what has to move together and where it fits, `phases` advances a group, and
-//! `old_copies` ends the copies that moves leave.
+//! `old_copies` ends the copies that moves leave. `scheduler` has the questions to the scheduler.
 
 mod group;
 mod old_copies;
 mod phases;
+mod scheduler;
 #[cfg(test)]
 mod tests;
 
@@ -29,9 +30,9 @@ use swarm_model::{
     types::{MoveRetry, NodeState, Volume, VolumeData, VolumePolicy},
 };
 
-use crate::scheduler::Placements;
 pub(crate) use group::{Group, slots};
 pub(crate) use phases::{Abort, abort};
+pub(crate) use scheduler::Scheduler;
 
 /// The volumes that move away from a node.
 pub(crate) fn moving_from(draft: &Draft<'_>, home: &NodeId) -> Vec<Volume> {
@@ -42,7 +43,7 @@ pub(crate) fn moving_from(draft: &Draft<'_>, home: &NodeId) -> Vec<Volume> {
 
 /// Advances the moves, and begins those that drains and constraints need. Returns when to call it
 /// again even if nothing happens.
-pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Timestamp> {
+pub(crate) fn drive(draft: &mut Draft<'_>, scheduler: &dyn Scheduler) -> Option<Timestamp> {
     let mut groups: BTreeMap<NodeId, Vec<Volume>> = BTreeMap::new();
     for volume in draft.volumes().filter(|volume| volume.moving.is_some()) {
         let group = groups.entry(volume.node.clone()).or_default();
@@ -51,7 +52,7 @@ pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Ti
     let mut busy: BTreeSet<NodeId> = groups.keys().cloned().collect();
     let mut wakes = Vec::new();
     for group in groups.into_values() {
-        wakes.extend(phases::advance(draft, placements, group));
+        wakes.extend(phases::advance(draft, scheduler, group));
     }
     let idle = draft.volumes().filter(|volume| {
         volume.policy() == VolumePolicy::Move
@@ -60,7 +61,7 @@ pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Ti
     });
     let idle: Vec<String> = idle.map(|volume| volume.name.clone()).collect();
     for name in idle {
-        wakes.extend(begin_if_needed(draft, placements, &name, &mut busy));
+        wakes.extend(begin_if_needed(draft, scheduler, &name, &mut busy));
     }
     wakes.extend(old_copies::expire(draft));
     wakes.into_iter().min()
@@ -69,7 +70,7 @@ pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Ti
 /// Returns when the next attempt is due.
 fn begin_if_needed(
     draft: &mut Draft<'_>,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
     name: &str,
     busy: &mut BTreeSet<NodeId>,
 ) -> Option<Timestamp> {
@@ -97,7 +98,7 @@ fn begin_if_needed(
         return Some(volume.retry.not_before);
     }
     let mut volume = volume.clone();
-    match begin(draft, placements, &volume) {
+    match begin(draft, scheduler, &volume) {
         Ok(()) => drop(busy.insert(volume.node)),
         Err(reason) => {
             volume.message = format!("cannot move: {reason}");
@@ -108,7 +109,7 @@ fn begin_if_needed(
     None
 }
 
-fn begin(draft: &mut Draft<'_>, placements: &Placements, volume: &Volume) -> Result<(), String> {
+fn begin(draft: &mut Draft<'_>, scheduler: &dyn Scheduler, volume: &Volume) -> Result<(), String> {
     let group = Group::of(draft, volume)?;
     let mut members = group.volumes.iter();
     if let Some(kept) = members.find(|it| it.policy() == VolumePolicy::Keep) {
@@ -122,7 +123,7 @@ fn begin(draft: &mut Draft<'_>, placements: &Placements, volume: &Volume) -> Res
         .iter()
         .map(|it| it.retry.target.clone())
         .collect();
-    let target = group.best_target(draft, placements, &failed)?;
+    let target = group.best_target(draft, scheduler, &failed)?;
     group.begin(draft, &target, true);
     Ok(())
 }

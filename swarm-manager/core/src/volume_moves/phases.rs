@@ -13,11 +13,11 @@ use swarm_model::{
     volumes::live_tasks,
 };
 
-use super::group::{Group, must_leave};
-use crate::{
-    scheduler::Placements,
-    volumes::{hostname, raise_epoch},
+use super::{
+    Scheduler,
+    group::{Group, must_leave},
 };
+use crate::volumes::{hostname, raise_epoch};
 
 /// The pause after the first abort. Each further one makes it four times as long.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
@@ -41,11 +41,11 @@ pub(crate) enum Abort {
 /// Takes a group one phase further if it can. Returns its deadline.
 pub(super) fn advance(
     draft: &mut Draft<'_>,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
     mut volumes: Vec<Volume>,
 ) -> Option<Timestamp> {
     let moving = volumes.first()?.moving.clone()?;
-    let (phase, deadline) = match next(draft, placements, &volumes, &moving) {
+    let (phase, deadline) = match next(draft, scheduler, &volumes, &moving) {
         Ok(Next::Wait) => return moving.deadline,
         Ok(Next::Commit) => {
             commit(draft, volumes, &moving);
@@ -76,7 +76,7 @@ enum Next {
 
 fn next(
     draft: &Draft<'_>,
-    placements: &Placements,
+    scheduler: &dyn Scheduler,
     volumes: &[Volume],
     moving: &VolumeMove,
 ) -> Result<Next, Abort> {
@@ -102,7 +102,7 @@ fn next(
             new.name
         )));
     }
-    (group.check_target(draft, placements, target)).map_err(Abort::Failed)?;
+    (group.check_target(draft, scheduler, target)).map_err(Abort::Failed)?;
     let limit = group.max_downtime(draft);
     Ok(match moving.phase {
         MovePhase::Checking => Next::Phase(MovePhase::Copying, None),
