@@ -15,7 +15,7 @@
 //! | the leader on a copy of the store | `dry_run` |
 //! | leader's loop and calls | `leader`, `local_images`, `network_plugins`, `network_test`, `secret_drivers` |
 //! | requests and sessions | `control`, `dispatch` |
-//! | controllers | `orchestrator`, `backups`, `ingress_address`, `standby`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
+//! | controllers | `orchestrator`, `ingress_address`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -24,7 +24,6 @@ extern crate alloc;
 extern crate std;
 
 pub mod allocator;
-pub mod backups;
 pub mod ca;
 pub mod control;
 pub mod dispatch;
@@ -41,10 +40,8 @@ pub mod network_test;
 pub mod orchestrator;
 pub mod scheduler;
 pub mod secret_drivers;
-mod standby;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
-mod volume_moves;
 pub mod volumes;

@@ -21,9 +21,11 @@ use swarm_model::{
 
 use crate::{
     scheduler::Placements,
-    standby,
-    volume_moves::{Abort, Group, abort, moving_from, slots},
-    volumes::{begin_recheck, hostname, with_new_home},
+    volumes::{
+        begin_recheck, hostname,
+        moves::{Abort, Group, abort, moving_from, slots},
+        standby, with_new_home,
+    },
 };
 
 pub(super) fn refused(text: String) -> ControlError {

@@ -10,7 +10,10 @@ use swarm_model::{
 };
 
 use super::{Dirty, Leader, Step};
-use crate::{scheduler::Placements, volume_moves, volumes};
+use crate::{
+    scheduler::Placements,
+    volumes::{self, moves},
+};
 
 impl Leader {
     /// A leader that has nothing left to do about `store`.
@@ -37,7 +40,7 @@ impl Leader {
         self.sync(store);
         self.expire_timers(uptime);
         let mut draft = Draft::with_capacity(store, now, self.capacity);
-        let moves = volume_moves::drive(&mut draft, &self.placements);
+        let moves = moves::drive(&mut draft, &self.placements);
         volumes::conclude_searches(&mut draft);
         self.reconcile(&mut draft, uptime, rng);
         let transaction = Some(draft.into_transaction()).filter(|it| !it.is_empty());

@@ -40,7 +40,7 @@ use crate::{
         Programmed, SlotTracker, Wait, cron::CronTimers, rebalance::Rebalancer, sleep::Sleepers,
     },
     scheduler::Placements,
-    volume_moves, volumes,
+    volumes::{self, moves},
 };
 pub use duplicates::{Machine, check_manager_move};
 pub use reports::{Decided, Pace, Report};
@@ -228,11 +228,11 @@ impl Leader {
 
     /// Returns when a move, a standby copy or a backup is due.
     fn drive_volumes(&self, draft: &mut Draft<'_>, rng: &mut dyn Random) -> Option<Timestamp> {
-        let moves = volume_moves::drive(draft, &self.placements);
+        let moves = moves::drive(draft, &self.placements);
         volumes::conclude_rechecks(draft, rng);
         volumes::conclude_searches(draft);
-        let cycles = crate::standby::drive(draft, &self.placements);
-        let backups = crate::backups::drive(draft, &self.placements, rng);
+        let cycles = crate::volumes::standby::drive(draft, &self.placements);
+        let backups = crate::volumes::backups::drive(draft, &self.placements, rng);
         [moves, cycles, backups].into_iter().flatten().min()
     }
 

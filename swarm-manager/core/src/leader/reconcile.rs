@@ -17,10 +17,9 @@ use swarm_model::{
 use super::Leader;
 use crate::{
     allocator::{allocate_network, allocate_node, allocate_service, allocate_tasks, is_pending},
-    backups,
     orchestrator::{cron, is_updating, reconcile_service, start_order},
     scheduler::schedule,
-    volumes,
+    volumes::{self, backups},
 };
 
 /// The order of the services in a step. A service that fills a transaction goes to the end, so

@@ -13,10 +13,7 @@ use swarm_model::{
 use super::{
     Placements, explain::Reason, filter::Filters, replacement::usage_for, spread::Ranking,
 };
-use crate::{
-    volume_moves::Scheduler,
-    volumes::{Place, hostname, places, returning},
-};
+use crate::volumes::{Place, hostname, moves::Scheduler, places, returning};
 
 /// What becomes of a task with volumes.
 pub(super) enum Verdict {

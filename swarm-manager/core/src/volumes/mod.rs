@@ -1,118 +1,34 @@
-//! The homes of named local volumes: the swarm records which node has a volume's data, and tasks
-//! follow it. Four rules hold:
+//! The leader's half of named local volumes. It decides where the data of a volume is, and where it
+//! goes next. The nodes copy the data: their half is `swarm_agent_core::volumes`.
 //!
-//! 1. **A copy draws one instance of a writing service.** Further ones are placed as Docker places
-//!    them, and wait under `keep` and `move`. No other rule overrides this one.
-//! 2. **A slot stays with the copy that it last wrote.** No other service parts the two.
-//! 3. **Different services and jobs that name one volume share it**, on its node.
-//! 4. **The policy says what happens when that node is unavailable.**
+//! ```text
+//!   the leader writes a volume's record  ─►  `dispatch` assigns it to the nodes that have a part in it
+//!   the record's next state follows      ◄─  each node acts on its disk, and reports a fact
+//! ```
 //!
-//! `volume_moves` takes the data to another node. What a node does with its copy is in the agent's
-//! core.
+//! All state is in the store, so a new leader goes on where the last one stopped. Begin with `homes`.
+//! Each module imports only those above it:
 //!
-//! | module | who decides | what |
+//! | module | subject | entry points |
 //! |---|---|---|
-//! | `users` | the leader | the services of a volume, and the record of one that existed before |
-//! | `failover` | the leader | rule 2: whether a writer elsewhere keeps a copy of its own, or takes the home |
-//! | `recheck` | the leader | which copy is the latest after a restore |
-//! | `search` | the leader | which node has a volume without a home |
-//! | `writers` | the scheduler, the orchestrators | rule 1 |
-//! | `placement` | the scheduler | where a task may run, with rules 3 and 4 |
-//! | `hold` | the orchestrators | whether a task stays on its node |
-//! | `reports` | the leader | what the nodes' reports change |
+//! | `homes` | which node has a volume's data, and where its tasks may run | `follow_service`, `places`, `take_report` |
+//! | `moves` | taking the data to another node; the `Group` of volumes that stay together | `drive` |
+//! | `standby` | a copy on a second node, renewed on a schedule | `drive`, `take_report` |
+//! | `backups` | off-site backups, and restores from them | `drive`, `jobs` |
+//!
+//! `leader` calls each `drive` and passes the reports on. The requests of users are in
+//! `control/volume.rs` and `control/backups/`. `tests` has a cluster whose nodes have disks, which
+//! the tests of all four modules use. `docs/internals/volumes.md` and `backups.md` explain the design.
 
-mod failover;
-mod hold;
-mod placement;
-mod recheck;
-mod reports;
-mod search;
+pub mod backups;
+mod homes;
+pub(crate) mod moves;
+pub(crate) mod standby;
 #[cfg(test)]
 pub(crate) mod tests;
-mod users;
-mod writers;
 
-use alloc::{
-    string::{String, ToString as _},
-    vec::Vec,
+pub(crate) use homes::{
+    Hold, Home, Place, begin_recheck, conclude_rechecks, conclude_searches, epoch_at,
+    follow_service, has_places, has_replaced_data, hold, home_of, hostname, instance_nodes,
+    is_at_home, is_exclusive, note_placed, places, returning, take_report, with_new_home,
 };
-
-use swarm_model::{
-    id::{NodeId, Random, VolumeId},
-    store::Draft,
-    time::Timestamp,
-    types::{MoveRetry, NodeState, Volume, VolumeData},
-};
-
-pub(crate) use failover::note_placed;
-pub(crate) use hold::{Hold, Home, has_replaced_data, hold, home_of, is_at_home};
-pub(crate) use placement::{Place, has_places, immovable_data, places, returning};
-pub(crate) use recheck::{begin_recheck, conclude_rechecks};
-pub(crate) use reports::take_report;
-pub(crate) use search::{conclude_searches, is_searched};
-pub(crate) use users::follow_service;
-pub(crate) use writers::{instance_nodes, is_exclusive};
-
-fn is_up(draft: &Draft<'_>, node: &NodeId) -> bool {
-    (draft.node(node)).is_some_and(|it| it.status.state != NodeState::Down)
-}
-
-/// A node as messages name it.
-pub(crate) fn hostname(draft: &Draft<'_>, id: &NodeId) -> String {
-    let description = draft.node(id).and_then(|node| node.description.as_ref());
-    description.map_or_else(|| id.to_string(), |it| it.hostname.clone())
-}
-
-/// Epochs follow the clock, so that a swarm that was restored from a backup does not use one again
-/// that is on a node's disk.
-pub(crate) fn raise_epoch(volume: &mut Volume, now: Timestamp) {
-    volume.epoch = volume.epoch.saturating_add(1).max(epoch_at(now));
-}
-
-pub(crate) fn epoch_at(time: Timestamp) -> u64 {
-    time.0 / 1_000_000
-}
-
-/// The volume with other data: what `node` has or makes. Copies of the earlier data are left alone.
-pub(crate) fn with_new_home(
-    draft: &Draft<'_>,
-    before: Volume,
-    node: &NodeId,
-    rng: &mut dyn Random,
-) -> Volume {
-    let mut old_copies = before.old_copies.clone();
-    old_copies.retain(|copy| copy.is_replaced && copy.node != *node);
-    let arriving = before.other_copy(node).map(|it| it.services.clone());
-    let mut other_copies = before.other_copies.clone();
-    other_copies.retain(|copy| copy.node != *node);
-    let mut volume = Volume {
-        id: VolumeId::random(rng),
-        node: node.clone(),
-        hostname: hostname(draft, node),
-        data: VolumeData::Expected,
-        arrived: 0,
-        aborted: 0,
-        adopted_at: 0,
-        search: Vec::new(),
-        moving: None,
-        standby: None,
-        promoted: None,
-        restored_at: None,
-        awaits_restore: false,
-        retry: MoveRetry::default(),
-        old_copies,
-        other_copies,
-        message: String::new(),
-        ..before
-    };
-    // The instances that have the copy already keep it.
-    for service in arriving.iter().flatten() {
-        writers::seat(&mut volume, service, None);
-    }
-    let name = volume.name.clone();
-    for task in writers::writers_on(draft, node, &name).filter(|it| it.is_wanted()) {
-        writers::seat(&mut volume, &task.service_annotations.name, Some(task.slot));
-    }
-    raise_epoch(&mut volume, draft.now());
-    volume
-}

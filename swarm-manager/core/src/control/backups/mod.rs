@@ -19,7 +19,7 @@ use swarm_model::{
 };
 
 use super::volume::{check_not_of_plugin, refused};
-use crate::backups::{put, records, restores, settings};
+use crate::volumes::backups::{put, records, restores, settings};
 pub use outcomes::take_backup_outcome;
 pub use recovery::recover;
 pub use report::backup_report;

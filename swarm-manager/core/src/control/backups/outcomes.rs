@@ -16,7 +16,7 @@ use swarm_model::{
 };
 
 use super::super::volume::install_older_copy;
-use crate::backups::{DueJob, edit, jobs, put, records, restores, runs};
+use crate::volumes::backups::{DueJob, edit, jobs, put, records, restores, runs};
 
 /// The most removed volumes that `backup ls` lists. The repositories of earlier ones stay too.
 const MAX_REMOVED: usize = 500;

@@ -15,7 +15,7 @@ use swarm_model::{
 };
 
 use super::super::rotate_file;
-use crate::backups::{location, put, records, settings};
+use crate::volumes::backups::{location, put, records, settings};
 
 const LOST: &str = "node was replaced by a restore";
 

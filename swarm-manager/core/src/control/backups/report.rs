@@ -15,14 +15,14 @@ use swarm_model::{
 };
 
 use super::uncovered::uncovered;
-use crate::{
+use crate::volumes::{
     backups::{
         lack, records,
         restores::{self, is_fetchable},
         runs::next_round,
         settings,
     },
-    volumes::has_replaced_data,
+    has_replaced_data,
 };
 
 /// The report, with the jobs that the leader has running.

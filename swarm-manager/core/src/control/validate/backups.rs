@@ -11,7 +11,7 @@ use swarm_model::{
 };
 
 use super::invalid;
-use crate::backups::is_labelled;
+use crate::volumes::backups::is_labelled;
 
 /// Checks a secret or config as it is about to be stored.
 pub(in crate::control) fn check_file(

@@ -12,7 +12,7 @@ use swarm_model::{
 };
 
 use super::GRACE;
-use crate::backups::{lack, records, runs::covered, settings};
+use crate::volumes::backups::{lack, records, runs::covered, settings};
 
 pub(super) fn problems(store: &Store, running: &[BackupActivity], now: Timestamp) -> Vec<Problem> {
     let Some((cluster, backups)) = store.cluster().zip(records(store.cluster())) else {

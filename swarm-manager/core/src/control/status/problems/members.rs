@@ -14,8 +14,10 @@ use swarm_model::{
 
 use crate::{
     scheduler::Placements,
-    volume_moves::{Group, slots},
-    volumes::hostname,
+    volumes::{
+        hostname,
+        moves::{Group, slots},
+    },
 };
 
 /// Reports the first member that a move would take to a node without one.

@@ -102,8 +102,8 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
             .cluster()
             .map(|it| it.holders.clone())
             .unwrap_or_default(),
-        last_backup: crate::backups::settings(store).map(|_| {
-            let records = crate::backups::records(store.cluster());
+        last_backup: crate::volumes::backups::settings(store).map(|_| {
+            let records = crate::volumes::backups::records(store.cluster());
             records.and_then(|it| it.last_success).unwrap_or_default()
         }),
         ..Findings::default()

@@ -18,7 +18,7 @@ use swarm_model::{
     types::{NodeState, Standby, Volume, VolumeData},
 };
 
-use crate::volume_moves::Scheduler;
+use crate::volumes::moves::Scheduler;
 pub(crate) use reports::take_report;
 
 /// The first service of a volume that has the label, and its schedule.

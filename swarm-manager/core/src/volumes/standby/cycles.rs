@@ -13,9 +13,9 @@ use swarm_model::{
 };
 
 use super::{edit, reports::end_cycle};
-use crate::{
-    volume_moves::{Group, Scheduler},
-    volumes::{epoch_at, hostname},
+use crate::volumes::{
+    homes::{epoch_at, hostname},
+    moves::{Group, Scheduler},
 };
 
 /// The pauses after the first failures in a row. Further attempts also wait for the schedule,

@@ -21,7 +21,7 @@ use swarm_model::{
 };
 
 use super::Scheduler;
-use crate::volumes::{hostname, immovable_data, raise_epoch};
+use crate::volumes::homes::{hostname, immovable_data, raise_epoch};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {

@@ -10,9 +10,9 @@ use swarm_model::{
     types::{Backups, NodeState, RestoreOrder, RestorePhase, Volume, VolumeData, VolumeRestore},
 };
 
-use crate::{
-    volume_moves::{Group, Scheduler},
-    volumes::{epoch_at, hostname, is_searched},
+use crate::volumes::{
+    homes::{epoch_at, hostname, is_searched},
+    moves::{Group, Scheduler},
 };
 
 /// The time for which an ended restore is listed. A recovery repeats a failed one after it.

@@ -17,7 +17,7 @@ use super::{
     Scheduler,
     group::{Group, must_leave},
 };
-use crate::volumes::{hostname, raise_epoch};
+use crate::volumes::homes::{hostname, raise_epoch};
 
 /// The pause after the first abort. Each further one makes it four times as long.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);

@@ -35,7 +35,7 @@ use swarm_model::{
     },
 };
 
-use crate::volume_moves::Scheduler;
+use crate::volumes::moves::Scheduler;
 pub(crate) use hold::{lack, without_held};
 pub use jobs::{DueJob, call_for, jobs};
 

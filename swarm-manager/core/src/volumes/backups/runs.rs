@@ -15,7 +15,7 @@ use swarm_model::{
 };
 
 use super::edit;
-use crate::{volume_moves::Group, volumes::epoch_at};
+use crate::volumes::{homes::epoch_at, moves::Group};
 
 /// The pauses after the runs of a round that have failed. The last one is repeated.
 const PAUSES: [Duration; 4] = [
