@@ -7,8 +7,8 @@
 //! | layer | modules |
 //! |---|---|
 //! | messages | `requests`, `assignments`, `agent_call`, `author`, `ca`, `import`, `local_images`, `rollout`, `volumes` |
-//! | rules of specs | `constraint`, `devices`, `drivers`, `feature_level`, `floor`, `health_check`, `labels`, `local_networks`, `logs`, `spec_templates` |
-//! | helpers | `backoff`, `backup_store`, `bans`, `error`, `image_reference`, `limits`, `matrix`, `network_options`, `spelling`, `standalone`, `sub_interface` |
+//! | rules of specs | `feature_level`, `floor`, `labels`, `local_networks`, `logs`, `network`, `spec`, `spec_templates` |
+//! | helpers | `backoff`, `backup_store`, `bans`, `error`, `limits`, `matrix`, `spelling`, `standalone` |
 //! | replicated state | `store`, `types`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -28,19 +28,13 @@ pub mod backoff;
 pub mod backup_store;
 pub mod bans;
 pub mod ca;
-pub mod constraint;
-pub mod devices;
-pub mod drivers;
 pub mod error;
 pub mod feature_level;
 #[cfg(test)]
 mod fixtures;
 pub mod floor;
 pub mod hash;
-pub mod health_check;
-pub mod host_routes;
 pub mod id;
-pub mod image_reference;
 pub mod import;
 pub mod labels;
 pub mod limits;
@@ -48,14 +42,17 @@ pub mod local_images;
 pub mod local_networks;
 pub mod logs;
 pub mod matrix;
-pub mod network_options;
+mod network;
 pub mod requests;
 pub mod rollout;
+mod spec;
 pub mod spec_templates;
 pub mod spelling;
 pub mod standalone;
 pub mod store;
-pub mod sub_interface;
 pub mod time;
 pub mod types;
 pub mod volumes;
+
+pub use network::{host_routes, network_options, sub_interface};
+pub use spec::{constraint, devices, drivers, health_check, image_reference};

@@ -6,7 +6,9 @@ use core::{net::Ipv4Addr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Annotations, FIRST_VNI, LogDriver, Meta, Network, UserRoot};
+use super::{
+    Annotations, FIRST_VNI, FeatureLevel, LogDriver, Meta, Network, Recovery, Subnet, UserRoot,
+};
 use crate::{
     autolock::ManagerLock,
     id::ClusterId,
@@ -78,16 +80,10 @@ pub struct Cluster {
     pub backups: Option<Box<super::Backups>>,
 }
 
-/// The newest stored format that managers may write. Each release that adds to the format raises
-/// the number (see [`crate::feature_level`]).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct FeatureLevel(pub u32);
-
-impl Default for FeatureLevel {
-    /// Level 1: the first release did not store a level.
-    fn default() -> Self {
-        Self(1)
+impl Cluster {
+    /// The recovery that is under way.
+    pub fn recovery(&self) -> Option<&Recovery> {
+        self.backups.as_ref()?.recovery.as_ref()
     }
 }
 
@@ -112,26 +108,6 @@ impl Default for Cluster {
             feature_level: FeatureLevel::default(),
             holders: Vec::new(),
             backups: None,
-        }
-    }
-}
-
-/// An IPv4 subnet in CIDR form.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Subnet {
-    /// Network address (host bits zero).
-    pub address: Ipv4Addr,
-    /// Prefix length in bits, 0 to 32.
-    pub prefix_len: u8,
-}
-
-impl Default for Subnet {
-    /// The subnet `0.0.0.0/0`.
-    fn default() -> Self {
-        Self {
-            address: Ipv4Addr::UNSPECIFIED,
-            prefix_len: 0,
         }
     }
 }

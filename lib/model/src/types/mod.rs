@@ -1,58 +1,43 @@
 //! The object model, with SwarmKit's objects. The user's specification (`*Spec`) is kept apart from
 //! what managers decided or observed.
 
-mod backup;
 mod ban;
 pub mod cluster;
 mod condition;
-mod drivers;
-mod findings;
-pub mod health;
+mod feature_level;
 mod ingress_address;
 mod local_image;
 pub mod logs;
-mod mount;
 pub mod network;
 pub mod node;
-mod privileges;
-pub mod removed_nodes;
 mod resources;
 pub mod secret_config;
 pub mod service;
-mod standby;
 pub mod stored_conditions;
 mod task;
-pub mod transition;
 mod user;
 mod volume;
 
 use alloc::{collections::BTreeMap, string::String};
 
-pub use backup::*;
 pub use ban::*;
 pub use cluster::*;
 pub use condition::*;
-pub use drivers::*;
-pub use findings::*;
-pub use health::*;
+pub use feature_level::FeatureLevel;
 pub use ingress_address::*;
 pub use local_image::LocalImage;
 pub use logs::*;
-pub use mount::*;
 pub use network::announcement::*;
 pub use network::driver::{NetworkDriver, Scopes};
 pub use network::endpoint::*;
 pub use network::ipv6::*;
-pub use network::subnet::InvalidSubnet;
+pub use network::subnet::{InvalidSubnet, Subnet};
 pub use network::*;
 pub use node::*;
-pub use privileges::*;
-pub use removed_nodes::RemovedNodes;
 pub use resources::*;
 pub use secret_config::*;
 use serde::{Deserialize, Serialize};
 pub use service::*;
-pub use standby::*;
 pub use stored_conditions::legacy;
 pub use task::*;
 pub use user::*;

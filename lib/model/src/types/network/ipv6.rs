@@ -124,7 +124,7 @@ impl Ipv6Config {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         /// Loopback and IPv4-mapped, link-local and multicast addresses (RFC 4291 section 2.4).
         const UNUSABLE: [(u16, u8); 3] = [(0, 64), (0xfe80, 10), (0xff00, 8)];
         /// Room for a gateway and two containers.
@@ -163,29 +163,6 @@ impl Ipv6Config {
 }
 
 impl NetworkSpec {
-    /// Checks the IP families and the IPv6 subnet.
-    pub fn check_families(&self) -> Result<(), String> {
-        let is_small =
-            crate::network_options::mtu(&self.options).is_some_and(|it| it < MIN_IPV6_MTU);
-        let refusal = match &self.ipv6 {
-            None if self.no_ipv4 => "IPv4 or IPv6 must be enabled",
-            None => return Ok(()),
-            Some(_) if self.no_ipv4 && self.ingress => "the ingress network needs IPv4",
-            Some(_) if self.no_ipv4 && !self.ipam.is_empty() => {
-                "an IPv4 subnet cannot be given when IPv4 is disabled"
-            }
-            Some(_)
-                if self.is_configured_by_nodes()
-                    || self.driver == crate::types::NetworkDriver::Null =>
-            {
-                "IPv6 is not supported with configuration networks"
-            }
-            Some(_) if is_small => "IPv6 needs an MTU of at least 1280",
-            Some(config) => return config.check(),
-        };
-        Err(refusal.into())
-    }
-
     /// The IPv6 subnet that the user has chosen.
     pub fn ipv6_subnet(&self) -> Option<Ipv6Cidr> {
         self.ipv6.as_ref()?.subnet

@@ -1,10 +1,29 @@
-//! Arithmetic on IPv4 subnets.
+//! IPv4 subnets, and their arithmetic.
 
 use core::{fmt, net::Ipv4Addr, str::FromStr};
 
 use ipnet::{IpNet, Ipv4Net};
+use serde::{Deserialize, Serialize};
 
-use crate::types::Subnet;
+/// An IPv4 subnet in CIDR form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Subnet {
+    /// Network address (host bits zero).
+    pub address: Ipv4Addr,
+    /// Prefix length in bits, 0 to 32.
+    pub prefix_len: u8,
+}
+
+impl Default for Subnet {
+    /// The subnet `0.0.0.0/0`.
+    fn default() -> Self {
+        Self {
+            address: Ipv4Addr::UNSPECIFIED,
+            prefix_len: 0,
+        }
+    }
+}
 
 /// Why a text is not a subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,10 +5,11 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Node, NodeState, Volume, VolumeData};
+use super::{Volume, VolumeData};
 use crate::{
     id::{NodeId, VolumeId},
     time::Timestamp,
+    types::{Node, NodeState},
 };
 
 /// The standby copy of a volume, and the cycles that renew it.

@@ -292,10 +292,3 @@ impl VolumeRestore {
         (self.phase, self.error, self.ended) = (RestorePhase::Ended, error, now);
     }
 }
-
-impl super::Cluster {
-    /// The recovery that is under way.
-    pub fn recovery(&self) -> Option<&Recovery> {
-        self.backups.as_ref()?.recovery.as_ref()
-    }
-}

@@ -1,14 +1,21 @@
 //! A task: one run of a container in a slot of a service. A restart makes a new task.
 
+pub mod health;
+mod mount;
+mod privileges;
+pub mod transition;
+
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::health::*;
+pub use self::mount::*;
+pub use self::privileges::*;
 use super::{
-    Annotations, Attachment, Condition, Endpoint, FileKind, FileReference, GenericResource,
-    Healthcheck, Labels, LocalImage, LogDriver, Meta, Mount, Platform, PortConfig, Privileges,
-    PublishMode, ResourceRequirements, Version,
+    Annotations, Attachment, Condition, Endpoint, FileKind, FileReference, GenericResource, Labels,
+    LocalImage, LogDriver, Meta, Platform, PortConfig, PublishMode, ResourceRequirements, Version,
 };
 use crate::{
     id::{NetworkId, NodeId, ServiceId, TaskId},

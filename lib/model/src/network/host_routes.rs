@@ -4,10 +4,7 @@
 use alloc::{format, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr};
 
-use crate::{
-    requests::port_conflicts::name,
-    types::{NetworkDriver, NetworkSpec, Node, Subnet},
-};
+use crate::types::{NetworkDriver, NetworkSpec, Node, Subnet};
 
 /// Most routes that a node reports.
 pub const MAX: usize = 64;
@@ -65,7 +62,9 @@ pub fn overlap<'n>(
         return None;
     }
     nodes.into_iter().find_map(|node| {
-        let (route, host) = (all(node).find(|it| it.overlaps(subnet))?, name(node));
+        let route = all(node).find(|route| route.overlaps(subnet))?;
+        let description = node.description.as_ref();
+        let host = description.map_or(node.id.as_str(), |found| &found.hostname);
         Some(format!(
             "the subnet {subnet} overlaps {route} of {host}, so the network's tasks cannot reach machines there"
         ))

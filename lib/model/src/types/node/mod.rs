@@ -1,5 +1,9 @@
 //! A node: one host with an agent, and possibly a manager.
 
+mod drivers;
+mod findings;
+pub mod removed_nodes;
+
 use alloc::{string::String, vec::Vec};
 use core::{
     fmt,
@@ -8,6 +12,9 @@ use core::{
 
 use serde::{Deserialize, Serialize};
 
+pub use self::drivers::*;
+pub use self::findings::*;
+pub use self::removed_nodes::RemovedNodes;
 use super::{
     Annotations, AttachedContainer, Attachment, Condition, ConditionKind, FeatureLevel,
     GenericResource, Labels, Meta, Protocol, Resources,
@@ -228,13 +235,13 @@ pub struct NodeDescription {
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,
     /// The plugins that the node can use. The built-in drivers are not listed.
-    pub plugins: super::Drivers,
+    pub plugins: Drivers,
     /// The devices and privileges that its tasks may ask for.
     #[serde(skip_serializing_if = "super::DeviceOffer::is_empty")]
     pub devices: super::DeviceOffer,
     /// The faults that its agent has found.
-    #[serde(skip_serializing_if = "super::HostFindings::is_empty")]
-    pub findings: super::HostFindings,
+    #[serde(skip_serializing_if = "HostFindings::is_empty")]
+    pub findings: HostFindings,
 }
 
 impl NodeDescription {

@@ -4,7 +4,8 @@ use alloc::{collections::BTreeMap, string::String};
 
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, Labels};
+use super::ContainerSpec;
+use crate::types::Labels;
 
 /// A mount inside the container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

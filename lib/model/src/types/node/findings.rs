@@ -34,12 +34,12 @@ pub struct HostFindings {
     /// The host's name servers that reply neither to tasks nor to probes.
     pub dead_name_servers: Vec<core::net::IpAddr>,
     /// The node's part in each ingress address.
-    pub ingress: Vec<super::AddressReport>,
+    pub ingress: Vec<crate::types::AddressReport>,
     /// The host's routes, as [`crate::host_routes::summarise`] leaves them.
-    pub routes: Vec<super::Subnet>,
+    pub routes: Vec<crate::types::Subnet>,
     /// The warnings, accessed through [`super::NodeDescription::conditions`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub conditions: Vec<super::Condition>,
+    pub conditions: Vec<crate::types::Condition>,
 }
 
 impl HostFindings {

@@ -1,12 +1,17 @@
 //! The swarm's record of a named local volume: which node has its data. It outlives tasks and
 //! services.
 
+mod backup;
+mod standby;
+
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Archive, Labels, Meta, Standby};
+pub use self::backup::*;
+pub use self::standby::*;
+use super::{Labels, Meta};
 use crate::{
     id::{NodeId, VolumeId},
     time::Timestamp,
@@ -396,7 +401,7 @@ impl Volume {
     }
 
     /// Its latest off-site snapshot.
-    pub fn snapshot(&self) -> Option<&super::Snapshot> {
+    pub fn snapshot(&self) -> Option<&Snapshot> {
         self.backup.as_ref()?.snapshot.as_ref()
     }
 
