@@ -8,8 +8,8 @@ use std::{
 
 use sha2::{Digest as _, Sha256};
 use swarm_manager_core::{
-    backups::{DueJob, call_for, jobs},
     control::take_backup_outcome,
+    volumes::backups::{DueJob, call_for, jobs},
 };
 use swarm_manager_replica::{timing::RETRY_PAUSE, write};
 use swarm_model::{

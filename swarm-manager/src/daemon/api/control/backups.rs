@@ -1,6 +1,6 @@
 //! The control service's calls for off-site backups.
 
-use swarm_manager_core::{backups::DueJob, control};
+use swarm_manager_core::{control, volumes::backups::DueJob};
 use swarm_model::{
     agent_call::{BackupJob, BackupOutcome},
     error::ControlError,

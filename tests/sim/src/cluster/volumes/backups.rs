@@ -12,8 +12,8 @@ use swarm_agent_core::volumes::{
     keeper::{BackupGroup, Event},
 };
 use swarm_manager_core::{
-    backups::{DueJob, jobs},
     control::take_backup_outcome,
+    volumes::backups::{DueJob, jobs},
 };
 use swarm_model::{
     agent_call::{BackupJob, BackupOutcome, PruneTarget, Pruned},
