@@ -34,23 +34,6 @@ const _: () = assert!(
     "one row for each level"
 );
 
-/// The first level whose agents serve [`crate::agent_call`].
-pub const AGENT_CALLS: FeatureLevel = FeatureLevel(3);
-/// The first level with standalone containers on attachable networks.
-pub const ATTACHMENTS: FeatureLevel = FeatureLevel(3);
-/// The first level whose agents take part in a `swarm_manager_core::network_test`.
-pub const NETWORK_TEST: FeatureLevel = FeatureLevel(4);
-/// The first level with volume plugins.
-pub const VOLUME_PLUGINS: FeatureLevel = FeatureLevel(4);
-/// The first level with several versions of a secret or config.
-pub const FILE_VERSIONS: FeatureLevel = FeatureLevel(4);
-/// The first level with users.
-pub const USERS: FeatureLevel = FeatureLevel(4);
-/// The first level whose managers renew users, and keep [`crate::types::UserSpec::allows_logs`].
-pub const PIPELINE_USERS: FeatureLevel = FeatureLevel(5);
-/// The first level whose managers change the rights of an existing user.
-pub const USER_UPDATES: FeatureLevel = FeatureLevel(6);
-
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -171,11 +154,6 @@ pub fn not_yet(what: &str, needed: FeatureLevel) -> ControlError {
         "{what} cannot be used yet: it needs version {release} on every manager, and some managers of this swarm are older"
     );
     ControlError::new(Code::FailedPrecondition, text)
-}
-
-/// Refuses a standalone container on an attachable network below [`ATTACHMENTS`].
-pub fn attachments_not_yet() -> ControlError {
-    not_yet("a standalone container on a swarm network", ATTACHMENTS)
 }
 
 /// Raises the cluster's level to the highest one that all `members` support; `None` if that is the
