@@ -4,10 +4,10 @@ use std::{
     collections::VecDeque,
     env, fmt,
     io::{self, IsTerminal as _, Write},
-    sync::{Mutex, PoisonError},
 };
 
 use nix::sys::stat::fstat;
+use parking_lot::Mutex;
 use swarm_agent_engine_api::AUDIT_TARGET;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{
@@ -48,7 +48,7 @@ pub(crate) fn start(filter: &str) {
 
 /// The last lines that this process has logged.
 pub(crate) fn recent() -> Vec<u8> {
-    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let recent = RECENT.lock();
     recent.iter().copied().collect()
 }
 
@@ -57,7 +57,7 @@ struct Tee;
 
 impl Write for Tee {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = RECENT.lock();
         append(&mut recent, event, RECENT_BYTES);
         drop(recent);
         io::stderr().write_all(event).map(|()| event.len())

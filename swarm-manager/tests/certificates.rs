@@ -2,10 +2,11 @@
 //! of the root while sessions are open and the leader changes, and that secrets are not disclosed.
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
+use parking_lot::Mutex;
 use swarm_model::{
     error::{Code, ControlError},
     id::NodeId,
@@ -411,7 +412,7 @@ impl Ca for Impostor {
         &self,
         request: Request<wire::IssueNodeCertificateRequest>,
     ) -> Result<Response<wire::NodeCertificate>, Status> {
-        self.tokens.lock().unwrap().push(request.into_inner().token);
+        self.tokens.lock().push(request.into_inner().token);
         Err(Status::internal("recorded"))
     }
 
@@ -472,7 +473,7 @@ async fn a_man_in_the_middle_never_receives_the_token() {
         .unwrap_err();
         assert!(refused.to_string().contains(text), "{refused}");
         assert_eq!(impostor.asked.load(Ordering::SeqCst), 1);
-        assert_eq!(*impostor.tokens.lock().unwrap(), Vec::<String>::new());
+        assert_eq!(*impostor.tokens.lock(), Vec::<String>::new());
         serving.abort();
     }
 }

@@ -3,10 +3,11 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use parking_lot::Mutex;
 use swarm_model::{
     error::ControlError,
     types::{ClusterSpec, Role},
@@ -43,7 +44,7 @@ async fn write_on(
     for number in 0.. {
         let name = format!("s-{writer}-{number}");
         match control.create_service(&service(&name, 0)).await {
-            Ok(_) => confirmed.lock().unwrap().push(name),
+            Ok(_) => confirmed.lock().push(name),
             Err(error) => return error,
         }
     }
@@ -62,7 +63,7 @@ async fn confirmed_writes_survive_sigkill_of_all_managers() {
         })
         .collect();
     within("forty writes", async {
-        while confirmed.lock().unwrap().len() < 40 {
+        while confirmed.lock().len() < 40 {
             tokio::task::yield_now().await;
         }
     })
@@ -74,7 +75,7 @@ async fn confirmed_writes_survive_sigkill_of_all_managers() {
     let (first, second, third) =
         tokio::join!(killed.0.restart(), killed.1.restart(), killed.2.restart());
     let found = names(&second.control()).await;
-    let confirmed = confirmed.lock().unwrap().clone();
+    let confirmed = confirmed.lock().clone();
     let lost: Vec<_> = confirmed
         .iter()
         .filter(|name| !found.contains(name))
@@ -265,7 +266,7 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     let write = |number| tokio::spawn(write_on(host.control(), number, Arc::clone(&confirmed)));
     let writers = futures::future::try_join_all((0..8).map(write));
     within("ten writes", async {
-        while confirmed.lock().unwrap().len() < 10 {
+        while confirmed.lock().len() < 10 {
             tokio::task::yield_now().await;
         }
     })
@@ -292,7 +293,7 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     assert_eq!(code, Some(0), "{text}");
     let host = Host::start_again(dir).await;
     let found = names(&host.control()).await;
-    let confirmed = confirmed.lock().unwrap().clone();
+    let confirmed = confirmed.lock().clone();
     assert!(confirmed.iter().all(|name| found.contains(name)));
     host.control()
         .create_service(&service("after", 0))

@@ -3,13 +3,12 @@
 
 use std::{
     io::{IsTerminal as _, stdout},
-    sync::{
-        Mutex, PoisonError,
-        mpsc::{self, RecvTimeoutError},
-    },
+    sync::mpsc::{self, RecvTimeoutError},
     thread,
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// The longest time without a line of output.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(30);
@@ -38,7 +37,7 @@ pub(crate) fn phase<T>(name: &str, work: impl FnOnce() -> anyhow::Result<T>) -> 
     });
     let (time, outcome) = (since(start), if done.is_ok() { "done" } else { "failed" });
     println!("-- {name}: {outcome} in {time}");
-    let mut ended = ENDED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut ended = ENDED.lock();
     ended.push((name.to_owned(), time));
     done
 }
@@ -48,7 +47,7 @@ pub(crate) fn with_summary(work: impl FnOnce() -> anyhow::Result<()>) -> anyhow:
     let start = Instant::now();
     let done = work();
     println!("\nPhases:");
-    for (name, time) in ENDED.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+    for (name, time) in ENDED.lock().iter() {
         println!("  {time:>11}  {name}");
     }
     let outcome = if done.is_ok() { "All passed" } else { "Failed" };

@@ -12,7 +12,7 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::SystemTime,
 };
 
@@ -20,6 +20,7 @@ use nix::{
     errno::Errno,
     mount::{MntFlags, umount2},
 };
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarm_disk::Survives;
 use swarm_executor_base::sys::blocking::blocking;
@@ -295,7 +296,7 @@ impl ContainerDir {
     }
 
     fn unsaved(&self) -> MutexGuard<'_, BTreeMap<PathBuf, History>> {
-        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unsaved.lock()
     }
 
     pub(crate) fn exists(&self) -> bool {

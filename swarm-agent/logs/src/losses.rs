@@ -4,9 +4,9 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use swarm_executor_base::sys::mutex::lock;
+use parking_lot::Mutex;
 
 /// Has both numbers at a fixed width, so that one write replaces them.
 const FILE: &str = "log-losses";
@@ -65,7 +65,7 @@ impl LossCounter {
     }
 
     fn change(&self, change: impl FnOnce(&mut LogLosses)) {
-        let Counted { losses, path, file } = &mut *lock(&self.0);
+        let Counted { losses, path, file } = &mut *self.0.lock();
         let before = *losses;
         change(losses);
         if *losses == before {

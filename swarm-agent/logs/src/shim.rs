@@ -17,13 +17,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarm_executor_base::Timestamp;
-use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
 use swarm_model::logs::driver::LogTarget;
 
@@ -136,7 +136,7 @@ impl Sink {
 fn warn_in(files: Weak<Mutex<LogWriter>>) -> Warn {
     Box::new(move |warning| {
         if let Some(files) = files.upgrade() {
-            let (mut files, now) = (lock(&files), time::now());
+            let (mut files, now) = (files.lock(), time::now());
             files.push(LogSource::Stderr, now, format!("{warning}\n").as_bytes());
             files.flush(now);
         }
@@ -153,7 +153,7 @@ impl Output for Sink {
             self.losses.add(1);
         }
         if let Some(files) = &self.files {
-            let mut files = lock(files);
+            let mut files = files.lock();
             files.push(source, time, text);
             if let Some(warning) = warning {
                 files.push(LogSource::Stderr, time, warning.as_bytes());
@@ -166,7 +166,7 @@ impl Output for Sink {
 
     fn flush(&mut self, now: Timestamp) {
         if let Some(files) = &self.files {
-            lock(files).flush(now);
+            files.lock().flush(now);
         }
     }
 }

@@ -1,11 +1,8 @@
 //! The plugins of this host, by name: the managed ones, and the socket plugins that are activated.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use swarm_model::types::{Drivers, is_plugin_named};
 use tokio::{
@@ -235,7 +232,7 @@ impl Plugins {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.known.lock()
     }
 
     fn change(&self, change: impl FnOnce(&mut Known)) {

@@ -1,7 +1,6 @@
 //! Passes deltas on to the worker, and remembers what it has for the hello of the next session.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use swarm_model::assignments::{Delta, Held, Resume};
 use tokio::sync::mpsc::UnboundedSender;
 use tracing::warn;
@@ -53,7 +52,7 @@ impl Inbox {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

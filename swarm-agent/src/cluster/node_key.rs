@@ -2,14 +2,10 @@
 //! swarm the private key is sealed. Only the manager's process knows the key that opens it, and
 //! only after the operator has unlocked the manager; it then sends that key to the agent.
 
-use std::{
-    fs, io,
-    path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use swarm_model::{error::ControlError, types::Role};
 use swarm_proto::{
@@ -91,7 +87,7 @@ impl NodeKey {
     }
 
     fn keys(&self) -> MutexGuard<'_, NodeKeys> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.lock()
     }
 
     /// The node's identity, and its trusted root as PEM.

@@ -1,8 +1,9 @@
 //! The bans that this host enforces: its own, its swarm's, and those that wait for a quorum. All
 //! are saved, and reach the data plane as one plan, before the programs serve any port.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use swarm_model::{
     bans::{self, BanPlan},
     error::{Code, ControlError},
@@ -10,7 +11,7 @@ use swarm_model::{
 };
 use tracing::error;
 
-use super::{DataPlane, lock};
+use super::DataPlane;
 use crate::state::{BanList, BanScope, StateDir, StateError};
 
 /// The list of each [`BanScope`].
@@ -165,7 +166,7 @@ impl Bans {
         work: impl FnOnce(&Self, &mut BanLists) -> Result<T, ControlError> + Send + 'static,
     ) -> Result<T, ControlError> {
         let this = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&this, &mut lock(&this.lists)));
+        let done = tokio::task::spawn_blocking(move || work(&this, &mut this.lists.lock()));
         done.await.map_err(failed)?
     }
 }

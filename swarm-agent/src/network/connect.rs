@@ -20,7 +20,7 @@ use swarm_agent_net::{
 use swarm_model::sub_interface::Parent;
 use tracing::{debug, warn};
 
-use super::{Network, NetworkError, datapath::Attached, lock, parents, plugins::Begun};
+use super::{Network, NetworkError, datapath::Attached, parents, plugins::Begun};
 
 /// How long the kernel has to remove the veths of a released namespace by itself.
 const RELEASE_DELAY: Duration = Duration::from_millis(500);
@@ -63,7 +63,7 @@ impl Network {
         let mtu = self.register(&endpoint.spec.owner).await?;
         (endpoint.spec.limit_ipv6(sysctl::has_ipv6(), mtu)).map_err(NetworkError::NoIpv6)?;
         let (owner, wanted) = (&endpoint.spec.owner, sandbox(&endpoint.spec, mtu));
-        let former = (lock(&self.endpoints).get(owner)).and_then(|known| known.applied.clone());
+        let former = (self.endpoints.lock().get(owner)).and_then(|known| known.applied.clone());
         let former = former.map(|(sandbox, _)| sandbox);
         let interfaces = endpoint.spec.interfaces.iter();
         for parent in interfaces.filter_map(|it| it.parent.as_ref()) {
@@ -93,7 +93,7 @@ impl Network {
         let mtu = container_mtu(USUAL_MTU, false);
         (endpoint.spec.limit_ipv6(sysctl::has_ipv6(), mtu)).map_err(NetworkError::NoIpv6)?;
         let present = sandbox(&endpoint.spec, mtu);
-        (lock(&self.endpoints).entry(endpoint.spec.owner.clone())).or_default();
+        (self.endpoints.lock().entry(endpoint.spec.owner.clone())).or_default();
         let adopted = self.attach(endpoint, Some(&present), present.clone());
         adopted.await.map(drop)
     }
@@ -110,7 +110,7 @@ impl Network {
         self.claim_parents(&spec)?;
         let applied = self.sandboxes()?.update(former, &wanted).await?;
         if let Owner::Container(_) = spec.owner
-            && let Some(known) = lock(&self.endpoints).get_mut(&spec.owner)
+            && let Some(known) = self.endpoints.lock().get_mut(&spec.owner)
         {
             let veths = applied.interfaces.iter().map(|veth| veth.host_ifindex);
             known.applied = Some((wanted, veths.filter(|index| *index != 0).collect()));
@@ -132,7 +132,7 @@ impl Network {
     /// connected.
     pub(crate) async fn disconnect(&self, owner: &Owner) -> Result<(), NetworkError> {
         self.plugins.release(owner, &[]).await;
-        let known = lock(&self.endpoints).remove(owner).unwrap_or_default();
+        let known = self.endpoints.lock().remove(owner).unwrap_or_default();
         if let Some((resolver, _)) = known.resolver {
             resolver.stop().await;
             self.standby.forget(owner.name());
@@ -187,7 +187,7 @@ impl Network {
             Ok(listed) => listed,
             Err(error) => return vec![format!("cannot list the namespaces: {error}")],
         };
-        let is_used = |name: &str| lock(&self.endpoints).keys().any(|it| it.name() == name);
+        let is_used = |name: &str| self.endpoints.lock().keys().any(|it| it.name() == name);
         names.retain(|name| !keep(name) && !is_used(name));
         self.plugins.abandon(&names).await;
         let mut problems = Vec::new();
@@ -204,7 +204,7 @@ impl Network {
     pub(super) fn forget_endpoints(&self, matches: impl Fn(&Owner) -> bool) -> Vec<Owner> {
         self.addresses().retain(|owner| !matches(owner));
         self.pools().retain(|owner, _| !matches(owner));
-        let mut endpoints = lock(&self.endpoints);
+        let mut endpoints = self.endpoints.lock();
         let forgotten = endpoints.extract_if(.., |owner, _| matches(owner));
         let owners: Vec<Owner> = forgotten.map(|(owner, _connection)| owner).collect();
         for owner in &owners {
@@ -221,7 +221,7 @@ impl Network {
         if is_standalone && self.has_unknown_tasks.load(Ordering::Relaxed) {
             return Err(NetworkError::UnknownTasks);
         }
-        lock(&self.endpoints).entry(owner.clone()).or_default();
+        self.endpoints.lock().entry(owner.clone()).or_default();
         let loaded = match &mut *slot {
             Some(loaded) => loaded,
             None => self.load_standalone(&mut slot).await?,
@@ -237,7 +237,7 @@ impl Network {
     /// loading the programs takes longer than running a container.
     async fn release_unused(&self) {
         let mut slot = self.loaded.lock().await;
-        let is_unused = lock(&self.endpoints).is_empty() && !self.gateway.is_present();
+        let is_unused = self.endpoints.lock().is_empty() && !self.gateway.is_present();
         match slot.as_mut().filter(|_| is_unused) {
             None => {}
             Some(loaded) if loaded.is_in_swarm => self.update_host_endpoint(loaded).await,
@@ -257,7 +257,7 @@ impl Network {
             None if spec.has_egress() => Servers::OfHost(self.options.resolv_conf.clone()),
             None => Servers::OfTask(Vec::new()),
         };
-        let running = lock(&self.endpoints).get(owner).and_then(|known| {
+        let running = self.endpoints.lock().get(owner).and_then(|known| {
             let (resolver, servers) = known.resolver.as_ref()?;
             Some((resolver.sockets().clone(), servers.clone()))
         });
@@ -269,7 +269,7 @@ impl Network {
             Some((sockets, _)) => sockets,
             None => self.standby.sockets(&namespace).await?,
         };
-        if let Some(entry) = lock(&self.endpoints).get_mut(owner) {
+        if let Some(entry) = self.endpoints.lock().get_mut(owner) {
             (self.standby).serve(owner.name(), &sockets, dns.names.clone(), servers.clone());
             let policy = Arc::clone(self.plane.domains());
             let resolver = Resolver::start(sockets, namespace, dns.names, servers.clone(), policy);
@@ -284,7 +284,9 @@ impl Network {
     pub(crate) async fn hand_over_resolvers(&self) {
         self.standby.activate();
         let drain = |known: &mut Connection| Some(known.resolver.take()?.0.drain());
-        let draining: Vec<_> = lock(&self.endpoints)
+        let draining: Vec<_> = self
+            .endpoints
+            .lock()
             .values_mut()
             .filter_map(drain)
             .collect();

@@ -3,11 +3,12 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use ipnet::IpNet;
+use parking_lot::Mutex;
 use swarm_agent_core::datapath::{
     LocalInterface, Owner, link_local, standalone::gateway_interfaces,
 };
@@ -21,7 +22,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
-use super::{NetworkError, datapath::DataPlane, lock};
+use super::{NetworkError, datapath::DataPlane};
 
 /// Time between two checks of the pair, and of the host's other subnets.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -65,7 +66,7 @@ impl Gateway {
 
     /// Whether there has been a standalone container since the programs were loaded.
     pub(super) fn is_present(&self) -> bool {
-        lock(&self.repair).is_some()
+        self.repair.lock().is_some()
     }
 
     /// Whether one of the local networks has IPv6.
@@ -86,7 +87,7 @@ impl Gateway {
         if !self.is_present() {
             self.keeper.update(&mut state).await?;
             let repair = swarm_loops::spawn("gateway", Arc::clone(&self.keeper).repair());
-            *lock(&self.repair) = Some(AbortOnDropHandle::new(repair));
+            *self.repair.lock() = Some(AbortOnDropHandle::new(repair));
         }
         Ok(())
     }
@@ -103,7 +104,7 @@ impl Gateway {
     /// Removes the pair, also that of an earlier agent.
     pub(super) async fn remove(&self) -> Result<(), NetError> {
         let mut state = self.keeper.state.lock().await;
-        *lock(&self.repair) = None;
+        *self.repair.lock() = None;
         state.present = None;
         let netlink = &self.keeper.netlink;
         netlink.delete_link(GATEWAY_DATAPATH_NAME).await

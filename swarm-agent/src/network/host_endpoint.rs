@@ -21,7 +21,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
-use super::{Network, NetworkError, datapath::DataPlane, load::Loaded, lock};
+use super::{Network, NetworkError, datapath::DataPlane, load::Loaded};
 
 /// Shortest time between two checks. Every container that starts causes netlink events.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
@@ -62,7 +62,7 @@ impl Network {
         let Some(assignments) = &loaded.assignments else {
             return;
         };
-        let has_containers = !lock(&self.endpoints).is_empty() || self.gateway.is_present();
+        let has_containers = !self.endpoints.lock().is_empty() || self.gateway.is_present();
         let has_local_ipv6 = self.gateway.has_ipv6().await;
         let allows_ipv6 = sysctl::allows_ipv6() && loaded.mtu >= MIN_IPV6_MTU;
         let wanted =

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::{
-    Network, NetworkError, big_tcp, decap::Decapsulator, host_endpoint::HostEndpoint, lock, nics,
+    Network, NetworkError, big_tcp, decap::Decapsulator, host_endpoint::HostEndpoint, nics,
     vxlan_device,
 };
 use crate::{
@@ -188,7 +188,7 @@ impl Network {
 
     /// The same for a network without endpoints. A step that fails does not prevent the others.
     pub(super) async fn unload(&self, slot: &mut Option<Loaded>) -> Vec<String> {
-        debug_assert!(lock(&self.endpoints).is_empty());
+        debug_assert!(self.endpoints.lock().is_empty());
         if let Some(mut loaded) = slot.take() {
             loaded.watchers.shutdown().await;
             if let Some(endpoint) = loaded.host_endpoint {

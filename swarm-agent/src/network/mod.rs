@@ -40,13 +40,13 @@ use std::{
     collections::BTreeMap,
     io,
     net::Ipv4Addr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent_core::datapath::Owner;
 use swarm_agent_net::{NetError, Netlink, Sandboxes};
 use swarm_agent_plugin::Plugins;
-pub(crate) use swarm_executor_base::sys::mutex::lock;
 use swarm_model::{
     assignments::Assignments,
     local_networks::{ConfigPools, LocalAllocator, LocalNetwork},
@@ -178,12 +178,12 @@ impl Network {
 
     /// The leases of the node-local network. [`Self::disconnect`] ends an owner's.
     pub(crate) fn addresses(&self) -> MutexGuard<'_, LocalAllocator<Owner>> {
-        lock(&self.addresses)
+        self.addresses.lock()
     }
 
     /// The config-only networks and their leases. [`Self::disconnect`] ends an owner's.
     pub(crate) fn pools(&self) -> MutexGuard<'_, ConfigPools<Owner>> {
-        lock(&self.pools)
+        self.pools.lock()
     }
 
     /// The address of `swhost0`. It also counts as changed when the interface is recreated.

@@ -7,7 +7,7 @@ use swarm_agent_core::datapath::Owner;
 use swarm_agent_net::netlink::addr::Underlay;
 use swarm_model::assignments::Assignments;
 
-use super::{Network, NetworkError, datapath::DataPlaneError, load::Loaded, lock};
+use super::{Network, NetworkError, datapath::DataPlaneError, load::Loaded};
 use crate::state::NodeState;
 
 impl Network {
@@ -53,7 +53,7 @@ impl Network {
         }
         self.assignments.send_replace(Arc::default());
         let tasks = self.forget_endpoints(|owner| matches!(owner, Owner::Task(_)));
-        if lock(&self.endpoints).is_empty() {
+        if self.endpoints.lock().is_empty() {
             return self.unload(&mut slot).await;
         }
         let mut problems = Vec::from_iter(self.remove_tunnels().await);

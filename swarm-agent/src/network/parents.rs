@@ -8,7 +8,7 @@ use swarm_agent_net::{
 };
 use swarm_model::sub_interface::{self, IpvlanFlag, IpvlanMode, MacvlanMode, Mode, Parent};
 
-use super::{Network, NetworkError, lock};
+use super::{Network, NetworkError};
 
 impl Network {
     /// Creates the VLAN or dummy interface of a network if it is missing.
@@ -39,7 +39,7 @@ impl Network {
     pub(super) fn claim_parents(&self, spec: &EndpointSpec) -> Result<(), NetworkError> {
         let interfaces = spec.interfaces.iter();
         let wanted: Vec<Parent> = interfaces.filter_map(|it| it.parent.clone()).collect();
-        let mut endpoints = lock(&self.endpoints);
+        let mut endpoints = self.endpoints.lock();
         for parent in &wanted {
             let others = endpoints.iter().filter(|(owner, _)| **owner != spec.owner);
             let present = others.flat_map(|(_, known)| &known.parents).chain(&wanted);
@@ -53,7 +53,7 @@ impl Network {
 
     /// Removes a parent that [`Self::ensure_parent`] has created, unless a container is on it.
     pub(crate) async fn release_parent(&self, name: &str) -> Result<(), NetError> {
-        let is_used = (lock(&self.endpoints).values())
+        let is_used = (self.endpoints.lock().values())
             .any(|known| known.parents.iter().any(|parent| parent.name == name));
         if is_used {
             return Ok(());

@@ -16,7 +16,7 @@ use swarm_model::{
 };
 use tracing::{error, warn};
 
-use super::{Network, NetworkError, gateway, load::Loaded, lock};
+use super::{Network, NetworkError, gateway, load::Loaded};
 
 impl Network {
     /// Makes the host the gateway of these networks, from the first standalone container on.
@@ -50,7 +50,7 @@ impl Network {
 
     /// Takes over the gateway that an earlier agent has left, before the first plan.
     pub(crate) async fn adopt_gateway(&self) -> Result<(), NetworkError> {
-        if !lock(&self.endpoints).is_empty() || self.gateway.exists().await? {
+        if !self.endpoints.lock().is_empty() || self.gateway.exists().await? {
             self.gateway.ensure().await?;
         }
         Ok(())
@@ -75,7 +75,7 @@ impl Network {
         }
         let mut problems = self.remove_unused_namespaces(is_task).await;
         if !is_member {
-            if lock(&self.endpoints).is_empty() {
+            if self.endpoints.lock().is_empty() {
                 problems.extend(self.unload(&mut slot).await);
             } else if let Err(error) = self.load_standalone(&mut slot).await {
                 error!(%error, "cannot load the data path; running containers keep that of the last agent");

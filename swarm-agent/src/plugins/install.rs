@@ -1,7 +1,7 @@
 //! Creates, pulls, upgrades and pushes plugins. A new version is complete and synced before
 //! anything refers to it.
 
-use std::{io, path::Path, sync::PoisonError};
+use std::{io, path::Path};
 
 use futures::TryStreamExt as _;
 use serde_json::json;
@@ -118,7 +118,7 @@ impl ManagedPlugins {
         config: PluginConfig,
     ) -> Result<(), HttpError> {
         draft.sync().map_err(failed("install", name))?;
-        let _naming = blocking(|| self.naming.lock()).unwrap_or_else(PoisonError::into_inner);
+        let _naming = blocking(|| self.naming.lock());
         self.check_name(name)?;
         let record = Record {
             name: name.to_owned(),

@@ -17,13 +17,9 @@ mod lifecycle;
 mod log_users;
 mod store;
 
-use std::{
-    collections::BTreeMap,
-    fmt::Display,
-    path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt::Display, path::PathBuf, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent_executor::{Executor, PluginRunner};
 use swarm_agent_plugin::Plugins;
 use swarm_api::{
@@ -95,7 +91,7 @@ impl ManagedPlugins {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     fn all(&self) -> Vec<Stored> {

@@ -59,10 +59,7 @@ impl StateDir {
 
     /// Notes that the managers have given this machine the node's session.
     pub(crate) fn save_machine(&self, this: &Machine) -> Result<(), StateError> {
-        let _alone = self
-            .writing
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _alone = self.writing.lock();
         if self.node()?.is_none() || self.machine().as_ref() == Some(this) {
             return Ok(());
         }

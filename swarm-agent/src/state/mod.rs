@@ -14,9 +14,10 @@ use std::{
     net::{IpAddr, SocketAddr},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub(crate) use swarm_agent_session::KnownManager;
 use swarm_disk::Survives;
@@ -221,7 +222,7 @@ impl StateDir {
 
     /// Saves which node this host is.
     pub(crate) fn save_node(&self, node: &NodeState) -> Result<(), StateError> {
-        let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.writing.lock();
         let format = Format {
             version: FORMAT,
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
@@ -241,7 +242,7 @@ impl StateDir {
         &self,
         change: impl FnOnce(&mut NodeState),
     ) -> Result<(), StateError> {
-        let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.writing.lock();
         let Some(before) = self.node()? else {
             return Ok(());
         };
@@ -314,7 +315,7 @@ impl StateDir {
     /// Forgets the swarm: identity, assignments and the manager's data; as much of it as can be
     /// removed.
     pub(crate) fn forget(&self) -> Result<(), StateError> {
-        let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.writing.lock();
         let files = [
             "assignments.json",
             "assignments.json.unreadable",

@@ -1,14 +1,15 @@
 //! Sends the background probes of the overlay, and replies to those of other nodes.
 //! [`PathMonitor`] decides.
 
-use std::{convert::Infallible, net::Ipv4Addr, sync::Mutex};
+use std::{convert::Infallible, net::Ipv4Addr};
 
+use parking_lot::Mutex;
 use swarm_abi::notifications::PORT;
 use swarm_agent_core::findings::{PathMonitor, Probe};
 use tokio::{net::UdpSocket, time::sleep};
 use tracing::debug;
 
-use crate::network::{Network, lock};
+use crate::network::Network;
 
 /// The probes on one socket. Their findings end with it.
 pub(super) struct PathProbes<'a> {
@@ -32,7 +33,7 @@ impl<'a> PathProbes<'a> {
         sleep(PathMonitor::FIRST_PAUSE).await;
         loop {
             let set = assignments.borrow().clone();
-            let (due, pause) = lock(&self.monitor).tick(own, &set);
+            let (due, pause) = self.monitor.lock().tick(own, &set);
             drop(set);
             self.report();
             for peer in due {
@@ -45,7 +46,7 @@ impl<'a> PathProbes<'a> {
     pub(super) async fn receive(&self, probe: Probe, sender: Ipv4Addr) {
         match probe {
             Probe::Request => self.send(Probe::Reply, sender).await,
-            Probe::Reply => lock(&self.monitor).replied(sender),
+            Probe::Reply => self.monitor.lock().replied(sender),
         }
     }
 
@@ -57,7 +58,7 @@ impl<'a> PathProbes<'a> {
 
     fn report(&self) {
         let findings = self.network.plane().findings();
-        findings.update(|found| lock(&self.monitor).report(found));
+        findings.update(|found| self.monitor.lock().report(found));
     }
 }
 

@@ -20,8 +20,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use swarm_executor_base::sys::blocking::sync_tree;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::{dir_tree, mount_table};
@@ -155,10 +156,7 @@ impl VolumeStore {
 
     /// Makes a volume ready for use. If its record is lost, `wanted` takes its place.
     fn existing(&self, name: &str, wanted: Record) -> Result<Volume, Error> {
-        let _restoring = self
-            .restoring
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _restoring = self.restoring.lock();
         let path = self.root.join(name);
         let record = if let Some(record) = Record::read(&path) {
             record

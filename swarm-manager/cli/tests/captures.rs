@@ -14,10 +14,11 @@ mod server;
 mod stack_plans;
 
 use std::io::Write;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use parking_lot::Mutex;
 use serde_json::Value;
 use swarm_api::json::is_empty;
 use swarm_manager_cli::{Clock, Environment, Terminal, run_with};
@@ -31,7 +32,7 @@ pub(crate) struct Shared(Arc<Mutex<Vec<u8>>>);
 
 impl Write for Shared {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
+        self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -42,7 +43,7 @@ impl Write for Shared {
 
 impl Shared {
     pub(crate) fn text(&self) -> String {
-        String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
+        String::from_utf8(self.0.lock().clone()).unwrap()
     }
 }
 
@@ -91,7 +92,7 @@ fn run_against(recorded: Vec<Exchange>, words: &[&str], millis: i64) -> Ran {
         tokio::task::spawn_local(serve(listener, server));
         run_with(&args, crate::with_host(&host), terminal).await
     });
-    let mismatches = mismatches.lock().unwrap().clone();
+    let mismatches = mismatches.lock().clone();
     Ran {
         out: out.text(),
         err: err.text(),

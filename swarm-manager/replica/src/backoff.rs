@@ -4,14 +4,12 @@
 //! A manager that has stored a vote therefore neither grants nor counts pre-votes for a while, and
 //! no quorum with it starts another election. Votes are never withheld, so safety is not affected.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use openraft::{
     Instant as _, alias::InstantOf, raft::VoteResponse, type_config::TypeConfigExt as _,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     timing::{BACKOFF_SYNCS, MAX_BACKOFF},
@@ -57,7 +55,7 @@ pub struct ElectionBackoff<C: Types>(Arc<Mutex<LastVote<C>>>);
 
 impl<C: Types> ElectionBackoff<C> {
     fn lock(&self) -> MutexGuard<'_, LastVote<C>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Starts the timeout after the sync of a vote.

@@ -3,12 +3,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     timing::{HEARTBEAT_MS, LEASE, MAX_LEASE_MS},
@@ -36,7 +35,7 @@ pub struct Links {
 
 impl Links {
     fn pings(&self) -> MutexGuard<'_, BTreeMap<RaftId, Pings>> {
-        self.pings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pings.lock()
     }
 
     pub(crate) fn note_ping(&self, member: RaftId, took: Option<Duration>) {

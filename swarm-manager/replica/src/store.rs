@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use swarm_manager_core::log_compaction::LogSizes;
 use swarm_model::{
     id::NodeId,
@@ -87,9 +88,7 @@ impl SharedStore {
 
     /// The sizes of the applied entries.
     pub(crate) fn log_sizes(&self) -> MutexGuard<'_, LogSizes> {
-        self.log_sizes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.log_sizes.lock()
     }
 
     /// Stores the feature level that a member can read. `None` if the member does not reply.
@@ -106,7 +105,7 @@ impl SharedStore {
     /// Stores whether a member's host refused the last connection: the host is alive, but no
     /// manager listens there.
     pub fn set_connection_refused(&self, member: RaftId, is_refused: bool) {
-        let mut refusing = self.refusing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusing = self.refusing.lock();
         if is_refused {
             refusing.insert(member);
         } else {
@@ -116,19 +115,13 @@ impl SharedStore {
 
     /// Stores the sync time that a member has reported.
     pub fn set_sync_time(&self, member: RaftId, time: Duration) {
-        let mut times = self
-            .sync_times
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.sync_times.lock();
         times.insert(member, time);
     }
 
     /// The sync time of another member. Zero if it has reported none.
     pub fn sync_time(&self, member: RaftId) -> Duration {
-        let times = self
-            .sync_times
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let times = self.sync_times.lock();
         times.get(&member).copied().unwrap_or_default()
     }
 
@@ -144,7 +137,7 @@ impl SharedStore {
 
     /// The members whose hosts refused the last connection.
     pub(crate) fn refusing(&self) -> BTreeSet<RaftId> {
-        let refusing = self.refusing.lock().unwrap_or_else(PoisonError::into_inner);
+        let refusing = self.refusing.lock();
         refusing.clone()
     }
 
@@ -158,16 +151,13 @@ impl SharedStore {
     pub fn read(&self) -> RwLockReadGuard<'_, Store> {
         // A panic while an entry is applied is a bug that stops Raft. The state applied before it
         // stays readable.
-        self.store.read().unwrap_or_else(PoisonError::into_inner)
+        self.store.read()
     }
 
     /// Whether this manager knows for certain that a node was removed. Unlike the applied state,
     /// which falls back to the last snapshot at a restart, this knowledge is never lost.
     pub fn knows_removed(&self, node: &NodeId) -> bool {
-        let confirmed = self
-            .confirmed
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let confirmed = self.confirmed.read();
         let store = self.read();
         let applied = store.cluster().map(|cluster| &cluster.removed);
         confirmed.contains(node) || applied.is_some_and(|removed| removed.contains(node))
@@ -176,18 +166,14 @@ impl SharedStore {
     /// Whether messages from a node must be refused: this manager knows that it was removed, or
     /// another one reported it.
     pub fn was_removed(&self, node: &NodeId) -> bool {
-        let reported = || self.reported.read().unwrap_or_else(PoisonError::into_inner);
+        let reported = || self.reported.read();
         self.knows_removed(node) || reported().contains(node)
     }
 
     /// The removed nodes that this manager knows about for certain. Only these are reported to
     /// others.
     pub fn removed_nodes(&self) -> RemovedNodes {
-        let mut all = self
-            .confirmed
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let mut all = self.confirmed.read().clone();
         if let Some(cluster) = self.read().cluster() {
             all.learn(&cluster.removed);
         }
@@ -196,18 +182,12 @@ impl SharedStore {
 
     /// The removed nodes that other managers reported.
     pub fn reported_removals(&self) -> RemovedNodes {
-        self.reported
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.reported.read().clone()
     }
 
     /// Adds removed nodes that another manager reported. Returns whether some were new.
     pub fn add_reported_removals(&self, removed: &RemovedNodes) -> bool {
-        let mut reported = self
-            .reported
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.write();
         reported.learn(removed)
     }
 
@@ -215,16 +195,10 @@ impl SharedStore {
     /// expired, and returns whether the rest has to be written to disk. That is not necessary
     /// during a replay of the log.
     pub(crate) fn merge_applied_removals(&self, now: Timestamp) -> bool {
-        let mut reported = self
-            .reported
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.write();
         reported.forget_ended(now);
         drop(reported);
-        let mut confirmed = self
-            .confirmed
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut confirmed = self.confirmed.write();
         confirmed.forget_ended(now);
         let store = self.read();
         store
@@ -282,7 +256,7 @@ impl SharedStore {
     }
 
     pub(crate) fn write(&self, change: impl FnOnce(&mut Store)) {
-        let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+        let mut store = self.store.write();
         change(&mut store);
     }
 

@@ -15,7 +15,7 @@ use std::{
     net::SocketAddr,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -23,6 +23,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use futures::{Stream, StreamExt as _};
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver as _};
+use parking_lot::Mutex;
 use swarm_manager_replica::{
     compaction,
     drive::{self, DriveHandle},
@@ -293,7 +294,7 @@ impl Manager {
 
     /// The response to `Local.Status`.
     pub(crate) fn state(&self) -> ManagerState {
-        let error = self.error.lock().unwrap_or_else(PoisonError::into_inner);
+        let error = self.error.lock();
         let Some(running) = self.running.load_full() else {
             return ManagerState {
                 phase: if self.is_locked() {
@@ -341,7 +342,7 @@ impl Manager {
 
     /// Records an error for `Local.Status`.
     fn note(&self, what: Option<String>) {
-        *self.error.lock().unwrap_or_else(PoisonError::into_inner) = what;
+        *self.error.lock() = what;
     }
 
     /// Starts with the state on disk, if there is one and it is not locked.

@@ -1,8 +1,9 @@
 //! The applied transactions as `docker events` shows them, and the latest notable ones. A manager
 //! that starts gets back those since its last snapshot, because it applies them again.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use swarm_api::system::{
     event_history::History,
     events::{AUTHOR, Event},
@@ -42,7 +43,7 @@ impl PastEvents {
         let past = Self(Arc::clone(&history));
         store.record(move |applied| {
             for event in events_of(applied, false).filter(History::is_notable) {
-                let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut history = history.lock();
                 history.push(event);
             }
         });
@@ -51,7 +52,7 @@ impl PastEvents {
 
     /// Oldest first.
     pub(crate) fn list(&self) -> Vec<Event> {
-        let history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let history = self.0.lock();
         history.events().cloned().collect()
     }
 }

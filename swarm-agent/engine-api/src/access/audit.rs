@@ -4,12 +4,10 @@
 //! Each route declares an [`Audit`]. While its handler runs, the functions of this module add names
 //! to the line.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Instant,
-};
+use std::{sync::Arc, time::Instant};
 
 use axum::{extract::Request, http::StatusCode, response::Response};
+use parking_lot::Mutex;
 use swarm_model::types::FileKind;
 
 use super::caller::{Caller, Recorded};
@@ -104,10 +102,7 @@ tokio::task_local! {
 
 fn note(edit: impl FnOnce(Subject, &mut Notes)) {
     let edited = CURRENT.try_with(|(subject, notes)| {
-        edit(
-            *subject,
-            &mut notes.lock().unwrap_or_else(PoisonError::into_inner),
-        );
+        edit(*subject, &mut notes.lock());
     });
     edited.unwrap_or_default(); // there is no line outside a handler
 }
@@ -192,7 +187,7 @@ impl<'a> Entry<'a> {
     pub(crate) fn end(mut self, mut response: Response) -> Response {
         self.status = Some(response.status());
         if let Some(CreatedId(id)) = response.extensions_mut().remove() {
-            let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut notes = self.notes.lock();
             if notes.id.is_empty() {
                 notes.id = id;
             }
@@ -220,7 +215,7 @@ fn filled(text: &str) -> Option<&str> {
 
 impl Drop for Entry<'_> {
     fn drop(&mut self) {
-        let notes = std::mem::take(&mut *self.notes.lock().unwrap_or_else(PoisonError::into_inner));
+        let notes = std::mem::take(&mut *self.notes.lock());
         let Some(result) = self.result(notes.had_no_effect) else {
             return;
         };

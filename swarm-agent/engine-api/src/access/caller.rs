@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use swarm_api::system::{
     decision_events::{DETAIL, MESSAGE},
     events::{AUTHOR, Event},
@@ -137,7 +138,7 @@ pub(super) enum Recorded {
 
 impl Refusals {
     pub(super) fn count(&self, now: Instant) -> Recorded {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = self.0.lock();
         let running = period.filter(|(began, _)| now.duration_since(*began) < REFUSALS_PERIOD);
         let (began, before) = running.unwrap_or((now, 0));
         *period = Some((began, before.saturating_add(1)));

@@ -1,13 +1,10 @@
 //! Keeps other sites away from the page. `Host` tells of DNS rebinding, `Origin` of a request that
 //! another site has started, and the headers of replies restrict what a browser does with them.
 
-use std::{
-    collections::BTreeSet,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, net::IpAddr};
 
 use axum::http::{HeaderMap, HeaderValue, Method, header, uri::Authority};
+use parking_lot::{Mutex, MutexGuard};
 use swarm_api::HttpError;
 
 /// The page's Content Security Policy. Inline styles are for xterm, which makes `<style>` elements.
@@ -68,7 +65,7 @@ impl Guard {
     }
 
     pub(super) fn hosts(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.hosts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hosts.lock()
     }
 
     pub(super) fn admit(&self, host: &str) {

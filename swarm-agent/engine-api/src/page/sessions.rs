@@ -7,10 +7,11 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarm_model::{
@@ -135,7 +136,7 @@ fn surplus(own: impl Iterator<Item = (Timestamp, Digest)>) -> Vec<Digest> {
 impl Sessions {
     /// The tables without what has expired.
     fn at(&self, now: Timestamp) -> MutexGuard<'_, Tables> {
-        let mut tables = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.0.lock();
         tables.links.retain(|_, (_, expires_at)| now < *expires_at);
         tables.sessions.retain(|_, it| now < it.expires_at);
         tables

@@ -10,9 +10,10 @@ use std::{
     fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use swarm_disk::Survives;
 use tracing::warn;
@@ -104,11 +105,7 @@ impl Store {
     ) -> io::Result<T> {
         let store = self.clone();
         let thread = tokio::task::spawn_blocking(move || {
-            let lock = store.is_persistent.lock();
-            work(
-                &store.directory,
-                &mut lock.unwrap_or_else(PoisonError::into_inner),
-            )
+            work(&store.directory, &mut store.is_persistent.lock())
         });
         thread.await?
     }

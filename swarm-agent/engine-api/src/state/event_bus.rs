@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     iter::from_fn,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -13,6 +13,7 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
+use parking_lot::Mutex;
 use swarm_api::system::{
     event_history::History,
     events::Event,
@@ -84,7 +85,7 @@ impl Default for EventBus {
 impl EventBus {
     /// Sends an event to all subscribers.
     pub(crate) fn publish(&self, event: Event) {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut past = self.past.lock();
         past.push(event.clone());
         self.published.fetch_add(1, Ordering::Relaxed);
         // There may be no client.
@@ -93,7 +94,7 @@ impl EventBus {
 
     /// Keeps changes of the swarm from before the subscription to its manager.
     pub(crate) fn restore(&self, events: Vec<Event>) {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut past = self.past.lock();
         past.notable.merge(events);
     }
 
@@ -120,7 +121,7 @@ impl EventBus {
         with_future: bool,
     ) -> BoxStream<'static, Event> {
         // Under the lock, so that no event is lost between the two, and none comes twice.
-        let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let past = self.past.lock();
         let buffered = if with_past { past.events() } else { Vec::new() };
         let buffered = stream::iter(buffered);
         if !with_future {

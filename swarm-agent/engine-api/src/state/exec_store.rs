@@ -1,10 +1,8 @@
 //! The exec instances of this node, between their creation and their inspection.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_api::{
     HttpError,
     container::exec::{ExecCreate, ExecState},
@@ -59,7 +57,7 @@ pub(crate) struct ExecStore(Arc<Mutex<VecDeque<ExecInstance>>>);
 
 impl ExecStore {
     fn lock(&self) -> MutexGuard<'_, VecDeque<ExecInstance>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn add(&self, command: ExecInstance) {

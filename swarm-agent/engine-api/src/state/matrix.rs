@@ -1,11 +1,8 @@
 //! The polls of the traffic matrix that its viewers share.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use swarm_api::traffic::matrix::{History, Matrix};
 use swarm_model::matrix::MatrixQuery;
 use tokio::time::{Instant, sleep_until};
@@ -28,7 +25,7 @@ pub(crate) struct MatrixPolls {
 impl MatrixPolls {
     /// Waits until the edges of a window may be polled again.
     pub(crate) async fn pace(&self, since_s: u32) {
-        let next = || self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let next = || self.next.lock();
         let earliest = next().get(&since_s).copied();
         if let Some(earliest) = earliest {
             sleep_until(earliest).await;

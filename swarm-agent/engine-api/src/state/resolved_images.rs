@@ -2,11 +2,9 @@
 //! the digest, which does not show that no registry has it. If an entry is lost, the nodes try the
 //! registry before they ask each other.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_model::{image_reference::ImageReference, types::LocalImage};
 
 const CAPACITY: usize = 256;
@@ -19,7 +17,7 @@ pub(crate) struct ResolvedImages(Arc<Mutex<Entries>>);
 
 impl ResolvedImages {
     fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Notes what a name means now; `None` if it is no local image.

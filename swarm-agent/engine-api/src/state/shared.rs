@@ -1,11 +1,8 @@
 //! A result that is costly to get, shared among the requests that want it at about the same time.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The result of a poll.
@@ -65,7 +62,7 @@ impl<K: Ord, V> Shared<K, V> {
             let last = slot.try_lock();
             last.is_ok_and(|last| last.as_ref().is_some_and(|it| Instant::now() < it.expires))
         };
-        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.0.lock();
         slots.retain(|_, slot| Arc::strong_count(slot) > 1 || is_recent(slot));
         Arc::clone(slots.entry(key).or_default())
     }

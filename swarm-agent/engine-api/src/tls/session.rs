@@ -1,12 +1,10 @@
 //! A connection of a user, and its requests.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use axum::{Router, body::Body, extract::Request, response::Response};
 use hyper::upgrade::OnUpgrade;
+use parking_lot::Mutex;
 use swarm_api::HttpError;
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -80,7 +78,7 @@ impl Sessions {
     }
 
     fn quota(&self, fingerprint: &str) -> Quota {
-        let mut quotas = self.quotas.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut quotas = self.quotas.lock();
         quotas.entry(fingerprint.to_owned()).or_default().clone()
     }
 }

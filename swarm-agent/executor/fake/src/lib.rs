@@ -5,13 +5,13 @@
 //! process. Its clock is a counter, so the same calls give the same results.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream;
+use parking_lot::{Mutex, MutexGuard};
 use swarm_model::health_check::{Health, HealthPlan, HealthStatus};
 use swarm_model::standalone::runtime::RuntimeOptions;
 use swarm_model::types::ResourceRequirements;
@@ -142,7 +142,7 @@ impl FakeExecutor {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn announce(&self, event: Event) {

@@ -69,7 +69,6 @@ use swarm_agent_volumes::plugin::PluginVolumes;
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::dir_tree::make_private;
 use swarm_executor_base::sys::keyed_lock::KeyedLock;
-use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
 use swarm_model::health_check::Health;
 use swarm_model::standalone::runtime::RuntimeOptions;
@@ -113,7 +112,7 @@ pub struct ContainerdExecutor {
     watchers: [JoinHandle<()>; 3],
     last_trial: tokio::sync::Mutex<Option<trial::Trial>>,
     /// The commands of users, each with a token that its output holds.
-    exec_sessions: std::sync::Mutex<Vec<(ContainerId, std::sync::Weak<()>)>>,
+    exec_sessions: parking_lot::Mutex<Vec<(ContainerId, std::sync::Weak<()>)>>,
 }
 
 /// The lifecycle of containers, from creation to removal, and the parts that it drives. No part
@@ -179,7 +178,7 @@ impl ContainerdExecutor {
             engine,
             watchers,
             last_trial: tokio::sync::Mutex::default(),
-            exec_sessions: std::sync::Mutex::default(),
+            exec_sessions: parking_lot::Mutex::default(),
         })
     }
 
@@ -345,7 +344,7 @@ impl Executor for ContainerdExecutor {
 
     async fn exec_stream(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecStream, Error> {
         let mut stream = self.engine.execs.exec_stream(id, spec).await?;
-        let (token, mut sessions) = (Arc::new(()), lock(&self.exec_sessions));
+        let (token, mut sessions) = (Arc::new(()), self.exec_sessions.lock());
         sessions.retain(|(_, token)| token.strong_count() > 0);
         sessions.push((id.clone(), Arc::downgrade(&token)));
         drop(sessions);
@@ -354,7 +353,7 @@ impl Executor for ContainerdExecutor {
     }
 
     fn has_exec_session(&self, id: &ContainerId) -> bool {
-        let sessions = lock(&self.exec_sessions);
+        let sessions = self.exec_sessions.lock();
         (sessions.iter()).any(|(known, token)| known == id && token.strong_count() > 0)
     }
 

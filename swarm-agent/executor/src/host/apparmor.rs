@@ -5,7 +5,8 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::Error;
 
@@ -91,7 +92,7 @@ impl AppArmor {
         if profile != PROFILE {
             return Ok(());
         }
-        let mut replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replaced = self.replaced.lock();
         let is_loaded = self.is_loaded();
         if is_loaded && *replaced {
             return Ok(());

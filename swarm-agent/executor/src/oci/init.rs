@@ -4,8 +4,8 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use swarm_disk::Survives;
 
 use crate::Error;
@@ -24,7 +24,7 @@ pub(crate) fn path(state_dir: &Path) -> PathBuf {
 /// Writes the binary, unless it is there and whole.
 pub(crate) fn install(path: &Path) -> Result<(), Error> {
     static INSTALLING: Mutex<()> = Mutex::new(());
-    let _installing = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _installing = INSTALLING.lock();
     if !fs::read(path).is_ok_and(|present| present == BINARY) {
         // Running containers keep the file that they were started with.
         swarm_disk::replace(path, BINARY, 0o755, Survives::PowerCut)

@@ -1,9 +1,10 @@
 //! A server in front of a registry that does to each request what its test says.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -100,7 +101,7 @@ impl Front {
     /// Also forgets the requests so far.
     pub(crate) fn script(&self, script: impl FnMut(&Request) -> Action + Send + 'static) {
         let (script, seen) = (Box::new(script), Vec::new());
-        *self.state.lock().unwrap() = State { script, seen };
+        *self.state.lock() = State { script, seen };
     }
 
     /// Treats the requests whose line contains `text` with these actions in turn.
@@ -118,7 +119,7 @@ impl Front {
 
     /// The requests whose line contains `text`.
     pub(crate) fn seen(&self, text: &str) -> Vec<Request> {
-        let mut seen = self.state.lock().unwrap().seen.clone();
+        let mut seen = self.state.lock().seen.clone();
         seen.retain(|request| request.has(text));
         seen
     }
@@ -146,7 +147,7 @@ impl Front {
         let mut client = BufReader::new(client);
         let request = self.read(&mut client).await?;
         let action = {
-            let mut state = self.state.lock().unwrap();
+            let mut state = self.state.lock();
             state.seen.push(request.clone());
             (state.script)(&request)
         };

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use containerd_client::services::v1::containers_client::ContainersClient;
 use containerd_client::services::v1::{GetContainerRequest, UpdateContainerRequest};
 use containerd_client::with_namespace;
+use parking_lot::Mutex;
 use swarm_model::types::{Labels, VolumeMount};
 use tonic::Request;
 
@@ -40,7 +41,7 @@ struct Warnings(Arc<Mutex<Vec<u8>>>);
 
 impl std::io::Write for Warnings {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(bytes)
+        self.0.lock().write(bytes)
     }
 
     fn flush(&mut self) -> std::io::Result<()> {
@@ -58,7 +59,7 @@ async fn restart(world: &World) -> (ContainerdExecutor, String) {
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let _logging = tracing::subscriber::set_default(logger);
     let executor = world.connect().await;
-    let text = String::from_utf8(warnings.0.lock().unwrap().clone()).unwrap();
+    let text = String::from_utf8(warnings.0.lock().clone()).unwrap();
     (executor, text)
 }
 

@@ -1,9 +1,9 @@
 //! Responds to a registry's challenges with the user's password, or with a token from its token
 //! server (CNCF Distribution, "Token Authentication" and "Oauth2 Token Authentication").
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
 use reqwest::{RequestBuilder, StatusCode, Url};
 use serde_json::Value;
@@ -103,7 +103,7 @@ impl Authorizer {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Takes note of a 401. Returns whether the next request can be authorized differently.

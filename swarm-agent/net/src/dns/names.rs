@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+use parking_lot::{RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 
 /// Looks up names for the resolver. Names are in lower case and have no trailing dot.
@@ -123,15 +124,14 @@ impl SharedNames {
 
     /// Replaces the table.
     pub fn replace(&self, table: NameTable) {
-        // A panic cannot leave a partly written `Arc`, so a poisoned lock can still be used.
-        *self.table.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
+        *self.table.write() = Arc::new(table);
         self.has_changed.store(true, Ordering::Release);
     }
 
     /// Changes the table in place; lookups see all of the change or none. `change` returns whether
     /// it has made a difference. The table is copied only while [`Self::current`] is held.
     pub fn update(&self, change: impl FnOnce(&mut NameTable) -> bool) {
-        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.write();
         (self.has_changed).fetch_or(change(Arc::make_mut(&mut table)), Ordering::Release);
     }
 
@@ -146,7 +146,7 @@ impl SharedNames {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Arc<NameTable>> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 }
 

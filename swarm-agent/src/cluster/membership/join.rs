@@ -2,13 +2,9 @@
 //! [`READY_DEADLINE`] the command returns and the attempts go on in the background, until they
 //! succeed, a manager refuses, or `swarm leave` ends them.
 
-use std::{
-    future::ready,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use swarm_agent_engine_api::{HostError, HostJoin};
 use swarm_agent_session::SessionStatus;
 use swarm_api::HttpError;
@@ -67,18 +63,12 @@ pub(crate) struct Attempt {
 impl Attempt {
     /// The last error, empty if there was none.
     pub(crate) fn last_error(&self) -> String {
-        let last_error = self
-            .last_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let last_error = self.last_error.lock();
         last_error.clone()
     }
 
     fn record(&self, error: &HostError) {
-        let mut last_error = self
-            .last_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_error = self.last_error.lock();
         *last_error = error.to_string();
     }
 

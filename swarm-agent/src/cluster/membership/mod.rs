@@ -67,7 +67,7 @@ pub(crate) struct Member {
     pub(crate) shutting_down: CancellationToken,
     roles: mpsc::UnboundedSender<DesiredRole>,
     /// The manager of a join or promotion that has not ended.
-    joining: std::sync::Mutex<Option<Supervisor>>,
+    joining: parking_lot::Mutex<Option<Supervisor>>,
 }
 
 impl fmt::Debug for Member {
@@ -102,7 +102,7 @@ impl Member {
             parts,
             phase: SharedPhase::new(phase),
             shutting_down: CancellationToken::new(),
-            joining: std::sync::Mutex::default(),
+            joining: parking_lot::Mutex::default(),
             roles,
         });
         swarm_loops::spawn("roles", Arc::clone(&member).follow_roles(desired));

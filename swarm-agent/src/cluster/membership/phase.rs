@@ -5,7 +5,7 @@
 use std::{
     collections::BTreeSet,
     ops::{Deref, DerefMut},
-    sync::{Arc, PoisonError},
+    sync::Arc,
 };
 
 use swarm_agent_session::SessionStatus;
@@ -126,13 +126,13 @@ impl View {
 /// The phase of this host, shared by all that change or show it.
 pub(crate) struct SharedPhase {
     phase: Mutex<Phase>,
-    view: std::sync::Mutex<View>,
+    view: parking_lot::Mutex<View>,
 }
 
 impl SharedPhase {
     pub(crate) fn new(phase: Phase) -> Self {
         Self {
-            view: std::sync::Mutex::new(phase.view()),
+            view: parking_lot::Mutex::new(phase.view()),
             phase: Mutex::new(phase),
         }
     }
@@ -147,13 +147,13 @@ impl SharedPhase {
 
     /// What the last finished change left. Never waits.
     pub(crate) fn membership(&self) -> Membership {
-        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let view = self.view.lock();
         view.membership()
     }
 
     /// What attaches standalone containers to the swarm's networks.
     pub(crate) fn attacher(&self) -> Result<Attacher, AttachError> {
-        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let view = self.view.lock();
         match &*view {
             View::Active(node) => Ok(Attacher {
                 node: node.state.node_id.clone(),
@@ -170,7 +170,7 @@ impl SharedPhase {
 
     /// What connects this node to the leader; `None` unless the host is a node.
     pub(crate) fn leader(&self) -> Option<LeaderLink> {
-        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let view = self.view.lock();
         match &*view {
             View::Active(node) => Some(node.leader.clone()),
             View::Inactive | View::Pending(_) | View::Error { .. } => None,
@@ -179,7 +179,7 @@ impl SharedPhase {
 
     /// The records of the volumes that this node has a part in; none unless the host is a node.
     pub(crate) fn volumes(&self) -> VolumeRecords {
-        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let view = self.view.lock();
         match &*view {
             View::Active(node) => node.volumes.clone(),
             View::Inactive | View::Pending(_) | View::Error { .. } => VolumeRecords::default(),
@@ -188,7 +188,7 @@ impl SharedPhase {
 
     /// The sessions of this node with its managers; `None` unless the host is a node.
     pub(crate) fn sessions(&self) -> Option<watch::Receiver<SessionStatus>> {
-        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        let view = self.view.lock();
         match &*view {
             View::Active(node) => Some(node.sessions.clone()),
             View::Inactive | View::Pending(_) | View::Error { .. } => None,
@@ -199,7 +199,7 @@ impl SharedPhase {
 /// A change of the phase. Others see its outcome from the moment it is dropped.
 pub(crate) struct Change<'a> {
     phase: MutexGuard<'a, Phase>,
-    view: &'a std::sync::Mutex<View>,
+    view: &'a parking_lot::Mutex<View>,
 }
 
 impl Deref for Change<'_> {
@@ -218,7 +218,7 @@ impl DerefMut for Change<'_> {
 
 impl Drop for Change<'_> {
     fn drop(&mut self) {
-        *self.view.lock().unwrap_or_else(PoisonError::into_inner) = self.phase.view();
+        *self.view.lock() = self.phase.view();
     }
 }
 

@@ -7,7 +7,6 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_session::DesiredRole;
-use swarm_executor_base::sys::mutex::lock;
 use swarm_model::{
     autolock,
     backoff::Backoff,
@@ -185,14 +184,14 @@ impl Member {
         if state.is_ok_and(|state| state.phase == ManagerPhase::Idle) {
             supervisor.stop().await;
         } else {
-            *lock(&self.joining) = Some(supervisor);
+            *self.joining.lock() = Some(supervisor);
         }
         Err(error)
     }
 
     /// The supervisor of a manager whose join has not ended.
     pub(super) fn take_joining(&self) -> Option<Supervisor> {
-        lock(&self.joining).take()
+        self.joining.lock().take()
     }
 
     /// Whether the cluster is known to list this host's manager under the Raft number that it has.

@@ -1,15 +1,9 @@
 //! Egress rules by DNS name: the state that the resolvers and the data plane's thread share. The
 //! standby resolver has its own, with the rules that the agent has saved.
 
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    net::IpAddr,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Instant,
-};
+use std::{collections::BTreeMap, fs, io, net::IpAddr, path::PathBuf, sync::Arc, time::Instant};
 
+use parking_lot::Mutex;
 use swarm_abi::maps::VerdictKey;
 use swarm_agent_core::{
     datapath::{DomainRules, Lookup, RefusedLookups, Resolved},
@@ -25,7 +19,7 @@ use swarm_model::{
 };
 use tracing::warn;
 
-use crate::{config::Options, network::lock};
+use crate::config::Options;
 
 /// The rules of this host's services, and their maps.
 #[derive(Debug)]
@@ -67,14 +61,14 @@ impl Domains {
     }
 
     fn rules(&self) -> Arc<DomainRules> {
-        Arc::clone(&lock(&self.rules))
+        Arc::clone(&self.rules.lock())
     }
 
     fn with_maps<T, E: From<StoreError>>(
         &self,
         work: impl FnOnce(&mut GrantMaps, &DomainRules) -> Result<T, E>,
     ) -> Result<T, E> {
-        let mut slot = lock(&self.maps);
+        let mut slot = self.maps.lock();
         let maps = match slot.take() {
             Some(maps) => maps,
             None => GrantMaps::open(&self.bpffs)?,
@@ -89,8 +83,8 @@ impl Domains {
 
     /// Applies the rules of a plan that is about to be written. [`Self::sweep`] follows that plan.
     pub(super) fn follow(&self, rules: &DomainRules) -> Result<(), StoreError> {
-        *lock(&self.rules) = Arc::new(rules.clone());
-        lock(&self.refused).follow(rules);
+        *self.rules.lock() = Arc::new(rules.clone());
+        self.refused.lock().follow(rules);
         if let Err(error) = self.save(rules) {
             warn!(%error, "cannot save the rules by DNS name; the standby resolver has older ones");
         }
@@ -117,12 +111,12 @@ impl Domains {
 
     /// Lets go of maps that are removed or replaced.
     pub(super) fn close(&self) {
-        lock(&self.maps).take();
+        self.maps.lock().take();
     }
 
     /// The rows of `policy ls` for the refused lookups.
     pub(crate) fn refusals(&self) -> Vec<PolicyTraffic> {
-        lock(&self.refused).rows(&self.rules())
+        self.refused.lock().rows(&self.rules())
     }
 
     /// Names the denied addresses, and adds the lookups that were refused lately.
@@ -132,19 +126,19 @@ impl Domains {
         verdicts: &[(VerdictKey, u64)],
     ) -> Vec<Denial> {
         let rules = self.rules();
-        if let Some(maps) = &*lock(&self.maps) {
+        if let Some(maps) = &*self.maps.lock() {
             for denial in &mut all {
                 maps.answers().name_denial(&rules, verdicts, denial);
             }
         }
         let since = self.start.elapsed().saturating_sub(DENIAL_WINDOW);
-        all.extend(lock(&self.refused).denials(&rules, since));
+        all.extend(self.refused.lock().denials(&rules, since));
         bounded(all)
     }
 
     /// A warning for each service whose lookups have failed lately.
     pub(super) fn conditions(&self) -> Vec<Condition> {
-        let mut failures = lock(&self.failures);
+        let mut failures = self.failures.lock();
         failures.retain(|_, (at, _)| at.elapsed() < DENIAL_WINDOW);
         let condition = |(service, (_, error)): (_, &(_, String))| {
             let text = format!(
@@ -171,7 +165,9 @@ impl EgressPolicy for Domains {
     }
 
     fn count_refusal(&self, service: &str, name: &str) {
-        lock(&self.refused).count(&id(service), name, self.start.elapsed());
+        self.refused
+            .lock()
+            .count(&id(service), name, self.start.elapsed());
     }
 
     fn grant(&self, service: &str, name: &str, addresses: &[(IpAddr, u32)]) -> bool {
@@ -194,7 +190,9 @@ impl EgressPolicy for Domains {
             return true;
         };
         let name = rules.service_name(&service).unwrap_or_default().to_owned();
-        lock(&self.failures).insert(name, (Instant::now(), error.to_string()));
+        self.failures
+            .lock()
+            .insert(name, (Instant::now(), error.to_string()));
         false
     }
 }

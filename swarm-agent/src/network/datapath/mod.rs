@@ -34,7 +34,6 @@ use tracing::debug;
 
 pub(crate) use self::domains::Domains;
 use self::traffic::{NewNames, Traffic};
-use super::lock;
 use crate::{config::Options, host::findings::Findings};
 
 /// Why the kernel's maps were not programmed.
@@ -288,7 +287,7 @@ impl DataPlane {
 
     /// Names standalone containers, by their identifiers, in the traffic matrix.
     pub(crate) fn name_containers(&self, names: impl Iterator<Item = (String, String)>) {
-        lock(&self.outputs.container_names).extend(names);
+        self.outputs.container_names.lock().extend(names);
     }
 
     /// This node's traffic matrix, up to this moment.

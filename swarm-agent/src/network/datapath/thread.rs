@@ -26,7 +26,7 @@ use swarm_model::{
 use tracing::{error, warn};
 
 use super::{
-    Attached, Change, DataPlaneError, Domains, Outputs, Reply, Request, lock, respond,
+    Attached, Change, DataPlaneError, Domains, Outputs, Reply, Request, respond,
     traffic::{Recorder, Traffic},
 };
 
@@ -55,7 +55,7 @@ pub(super) fn run(
             }
             Request::Change(Change::Detach(owner), reply) => {
                 known.remove(&owner);
-                lock(&outputs.container_names).remove(owner.name());
+                outputs.container_names.lock().remove(owner.name());
                 respond(reply, Ok(()));
             }
             Request::Unload(reply) => {

@@ -3,10 +3,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use swarm_agent_core::{
     datapath::{EdgeReader, EdgeReading, IdleEdges, LastUses, LocalFacts},
     findings::{DENIAL_WINDOW, denials},
@@ -19,8 +20,6 @@ use swarm_model::{
     matrix::{EdgeKey, History, MatrixQuery, Totals, VerdictPackets},
     types::Denial,
 };
-
-use crate::network::lock;
 
 /// The names of standalone containers that the recorder has not taken yet, by identifier.
 pub(super) type NewNames = Arc<Mutex<BTreeMap<String, String>>>;
@@ -71,31 +70,31 @@ impl Recorder {
         facts: &LocalFacts,
     ) -> Result<(), DataPathError> {
         let now = self.read(datapath)?;
-        lock(&self.history).close_sample();
+        self.history.lock().close_sample();
         let idle = self.reader.idle(facts, now);
         if idle == IdleEdges::default() {
             return Ok(());
         }
         let mut removed = EdgeReading::default();
         let result = datapath.remove_edges(&idle, &mut removed);
-        lock(&self.history).add(self.reader.forget(&removed), now);
+        self.history.lock().add(self.reader.forget(&removed), now);
         result
     }
 
     /// The connections of services that policies have denied lately.
     pub(super) fn denials(&self) -> Vec<Denial> {
-        denials(&lock(&self.history).edges(DENIAL_WINDOW, Vec::new()).1)
+        denials(&self.history.lock().edges(DENIAL_WINDOW, Vec::new()).1)
     }
 
     /// Returns the moment of the reading.
     fn read(&mut self, datapath: &DataPath) -> Result<Duration, DataPathError> {
         let (reading, now) = (datapath.edges()?, self.start.elapsed());
-        let names = std::mem::take(&mut *lock(&self.names));
+        let names = std::mem::take(&mut *self.names.lock());
         for (id, name) in &names {
             self.reader.name_container(id, name);
         }
         let added = self.reader.advance(reading, now);
-        let mut history = lock(&self.history);
+        let mut history = self.history.lock();
         history.set_hostname(self.reader.hostname());
         history.add(added, now);
         Ok(now)
@@ -105,13 +104,13 @@ impl Recorder {
 impl Traffic {
     /// The counters for metrics. Blocks while a reply is made.
     pub(super) fn totals(&self) -> Totals {
-        lock(&self.history).totals()
+        self.history.lock().totals()
     }
 
     /// The reply to a manager. Blocks: it adds up an hour of samples.
     pub(crate) fn reply(self, query: &MatrixQuery) -> Vec<ReplyItem> {
         let since = Duration::from_secs(query.since_s.into());
-        let history = lock(&self.history);
+        let history = self.history.lock();
         let (coverage, rows): (_, Vec<_>) = if let Some(filter) = &query.samples_of {
             let (coverage, samples) = history.samples(since, filter);
             let items = samples.into_iter().map(ReplyItem::EdgeSample);

@@ -19,10 +19,11 @@ use std::{
     os::fd::{AsFd as _, BorrowedFd, OwnedFd},
     path::{Path, PathBuf},
     process::Stdio,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarm_agent_net::{
     NetError,
@@ -41,7 +42,6 @@ use tracing::warn;
 
 use self::channel::Inherited;
 pub(crate) use self::process::run;
-use super::lock;
 use crate::config::Options;
 
 /// The pause after saving the names is so many times as long as that took, up to [`MAX_PAUSE`]. Only
@@ -94,7 +94,7 @@ impl Standby {
         for (namespace, [udp, tcp]) in &inherited {
             standby.pass(namespace, &[udp.as_fd(), tcp.as_fd()]);
         }
-        *lock(&standby.inherited) = inherited;
+        *standby.inherited.lock() = inherited;
         standby
     }
 
@@ -117,7 +117,7 @@ impl Standby {
 
     /// The sockets for the resolver of a namespace: those that it had under the last agent, if any.
     pub(crate) async fn sockets(&self, namespace: &Netns) -> Result<Sockets, NetError> {
-        let inherited = lock(&self.inherited).remove(namespace.name());
+        let inherited = self.inherited.lock().remove(namespace.name());
         Sockets::open(namespace, inherited).await
     }
 
@@ -144,11 +144,11 @@ impl Standby {
     /// Lets the standby reply from now on, because this agent is about to exit.
     pub(crate) fn activate(&self) {
         self.saved.write_changed();
-        lock(&self.process).take();
+        self.process.lock().take();
     }
 
     fn pass(&self, namespace: &str, sockets: &[BorrowedFd<'_>]) {
-        if let Some((_, channel)) = &*lock(&self.process)
+        if let Some((_, channel)) = &*self.process.lock()
             && let Err(error) = channel::send(channel, namespace, sockets)
         {
             warn!(%error, namespace, "cannot pass a resolver's sockets to the standby resolver");
@@ -166,7 +166,7 @@ impl Standby {
             warn!(%error, "cannot end the earlier standby resolver; it may reply with outdated names");
         }
         // The sockets and files of containers that have ended meanwhile go.
-        for namespace in mem::take(&mut *lock(&self.inherited)).keys() {
+        for namespace in mem::take(&mut *self.inherited.lock()).keys() {
             self.pass(namespace, &[]);
         }
         let files = fs::read_dir(&self.saved.directory)
@@ -223,7 +223,7 @@ async fn persist(saved: Arc<Saved>, mut changed: watch::Receiver<()>) {
 
 impl Saved {
     fn lock(&self) -> MutexGuard<'_, Served> {
-        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+        self.served.lock()
     }
 
     fn write_changed(&self) {

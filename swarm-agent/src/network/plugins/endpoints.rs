@@ -20,7 +20,6 @@ use super::{
     ledger::{EndpointEntry, Entries, Pool},
     protocol::call,
 };
-use crate::network::lock;
 
 /// How long an endpoint waits for the release of an earlier one with its address.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -260,7 +259,7 @@ impl NetworkPlugins {
         let Some(link) = self.netlink.link_by_name(source).await? else {
             return Ok(Some(format!("the host has no interface {source}")));
         };
-        let node = lock(&self.node).map(|(_, bound)| bound);
+        let node = self.node.lock().map(|(_, bound)| bound);
         let all = self.netlink.addresses().await?;
         let mut own = all.iter().filter(|it| it.ifindex == link.index);
         let is_used = link.up && own.any(|it| it.address.is_ipv4() || node == Some(it.address));

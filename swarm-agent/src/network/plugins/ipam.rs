@@ -16,7 +16,6 @@ use super::{
     ledger::{NetworkEntry, Pool},
     protocol::{Cidr, Reply, call, cidr, cidr_text, may_have_acted, text},
 };
-use crate::network::lock;
 
 /// The key of a gateway in a pool's `Data`, and the type of the request for one.
 pub(super) const GATEWAY: &str = "com.docker.network.gateway";
@@ -143,7 +142,7 @@ impl NetworkPlugins {
         let plugin = found.inspect_err(|_| self.forget_ipam(name))?;
         let name = plugin.name().to_owned();
         let _alone = self.locks.take_soon(&format!("IPAM {name}"), &name).await?;
-        let known = lock(&self.ipams).get(&name).copied();
+        let known = self.ipams.lock().get(&name).copied();
         let mut ipam = Ipam {
             plugin,
             requires_mac: known.unwrap_or_default(),
@@ -169,12 +168,14 @@ impl NetworkPlugins {
                 }
             }
         }
-        lock(&self.ipams).insert(name, requires_mac);
+        self.ipams.lock().insert(name, requires_mac);
         Ok(ipam)
     }
 
     pub(super) fn forget_ipam(&self, name: &str) {
-        lock(&self.ipams).retain(|known, _| !is_plugin_named(known, name));
+        self.ipams
+            .lock()
+            .retain(|known, _| !is_plugin_named(known, name));
     }
 
     /// A plugin that still has its state refuses these requests, which does no harm.

@@ -1,14 +1,9 @@
 //! `network-plugins.json`: what plugins hold for this host, or may hold. A request is recorded
 //! before it is sent, and forgotten after the plugin has been told to undo it.
 
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    net::IpAddr,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, fs, io, net::IpAddr, path::PathBuf, sync::Arc};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarm_agent_core::datapath::Grant;
@@ -17,7 +12,6 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use super::protocol::Cidr;
-use crate::network::lock;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -190,7 +184,7 @@ impl Ledger {
     pub(super) async fn save(&self) -> io::Result<()> {
         let (path, entries) = (Arc::clone(&self.path), self.entries.subscribe());
         let write = move || {
-            let path = lock(&path);
+            let path = path.lock();
             let text = serde_json::to_vec(&*entries.borrow())?;
             swarm_disk::replace(&path, &text, 0o600, Survives::PowerCut)
         };

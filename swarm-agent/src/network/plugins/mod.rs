@@ -22,10 +22,11 @@ use std::{
     io,
     net::IpAddr,
     path::PathBuf,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use swarm_agent_core::datapath::{Grant, Owner};
 use swarm_agent_net::{NetError, Netlink};
 use swarm_agent_plugin::{Kind, Plugin, Plugins};
@@ -41,7 +42,6 @@ pub(crate) use self::{
     endpoints::{Begun, Request},
     networks::{Offer, on_this_node},
 };
-use super::lock;
 use crate::config::Options;
 
 /// How long a start goes on waiting for a plugin when its container is to stop.
@@ -112,7 +112,7 @@ impl NetworkPlugins {
 
     /// Sets what drivers learn by `DiscoverNew` before their next call; `None` outside a swarm.
     pub(super) fn set_node(&self, node: Option<NodeAddresses>) {
-        *lock(&self.node) = node;
+        *self.node.lock() = node;
     }
 
     /// Asks a network plugin whether its scope is `global`.
@@ -190,18 +190,24 @@ impl NetworkPlugins {
     /// Finds a network plugin, and asks for its capabilities at its first use or `again`.
     async fn driver(&self, name: &str, again: bool) -> Result<(Plugin, Capabilities), PluginError> {
         let found = self.plugins.get(name, Kind::Network).await;
-        let forget = |_: &_| lock(&self.drivers).retain(|known, _| !is_plugin_named(known, name));
+        let forget = |_: &_| {
+            self.drivers
+                .lock()
+                .retain(|known, _| !is_plugin_named(known, name))
+        };
         let plugin = found.inspect_err(forget)?;
-        let known = lock(&self.drivers).get(plugin.name()).copied();
+        let known = self.drivers.lock().get(plugin.name()).copied();
         let capabilities = match known.filter(|_| !again) {
             Some((known, _)) => known,
             None => driver::capabilities(&plugin).await?,
         };
-        let node = *lock(&self.node);
+        let node = *self.node.lock();
         if let Some(own) = node.filter(|_| known.is_none_or(|(_, told)| told != node)) {
             driver::notify(&plugin, "NetworkDriver.DiscoverNew", driver::discovery(own)).await;
         }
-        lock(&self.drivers).insert(plugin.name().to_owned(), (capabilities, node));
+        self.drivers
+            .lock()
+            .insert(plugin.name().to_owned(), (capabilities, node));
         Ok((plugin, capabilities))
     }
 }
@@ -213,7 +219,7 @@ struct Locks(Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>);
 impl Locks {
     async fn take(&self, key: &str) -> OwnedMutexGuard<()> {
         let own = {
-            let mut all = lock(&self.0);
+            let mut all = self.0.lock();
             all.retain(|_, it| it.strong_count() > 0);
             let own = all.get(key).and_then(Weak::upgrade).unwrap_or_default();
             all.insert(key.to_owned(), Arc::downgrade(&own));

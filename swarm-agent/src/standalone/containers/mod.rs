@@ -28,9 +28,10 @@ mod supervisor;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent_executor::{self as executor, ContainerId, Executor};
 use swarm_model::standalone::networking::{ConnectedEndpoint, EndpointConfig};
 use swarm_model::types::{LogDriver, VolumeDriver};
@@ -124,7 +125,7 @@ impl Containers {
     }
 
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock()
     }
 
     /// Keeps the static addresses of all containers from the others. Follows each change of the

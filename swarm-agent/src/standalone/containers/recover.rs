@@ -1,10 +1,11 @@
 //! Takes over the containers of an earlier agent or of an earlier boot, and stops them when the
 //! host goes down.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use swarm_agent_engine_api::StopOptions;
 use swarm_agent_executor::{Executor, Status};
 use swarm_model::standalone::restart::Next;

@@ -21,9 +21,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    sync::{Arc, OnceLock},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent_core::{datapath::standalone::Lease, host_ports};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
@@ -40,10 +41,7 @@ use swarm_model::{
 
 use self::ports::Port;
 use crate::{
-    cluster::membership::Member,
-    config::Options,
-    host::facts::HostFacts,
-    network::{Network, lock},
+    cluster::membership::Member, config::Options, host::facts::HostFacts, network::Network,
 };
 
 /// A container as its network needs to know it.
@@ -207,7 +205,7 @@ impl Networks {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock()
     }
 }
 

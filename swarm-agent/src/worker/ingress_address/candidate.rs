@@ -26,7 +26,7 @@ use super::{
     IngressAddresses, find_nic,
     hook::{self, Hook},
 };
-use crate::network::{Network, lock};
+use crate::network::Network;
 
 /// Time enough for the last successor to take an address by its silence.
 const HANDOVER: Duration = Duration::from_secs(8);
@@ -81,7 +81,7 @@ pub(super) async fn run(shared: &IngressAddresses, network: &Network, address: I
     own.save();
     own.program().await;
     own.report(None);
-    lock(&shared.handovers).remove(&address);
+    shared.handovers.lock().remove(&address);
 }
 
 /// A forged epoch would stay the election's highest, and outrank every later record.
@@ -173,7 +173,10 @@ impl<'a> Candidate<'a> {
         } else {
             HANDOVER
         };
-        lock(&self.shared.handovers).insert(self.address, limit * u32::from(waits));
+        self.shared
+            .handovers
+            .lock()
+            .insert(self.address, limit * u32::from(waits));
         Some(set)
     }
 

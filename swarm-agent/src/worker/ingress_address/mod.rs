@@ -9,10 +9,11 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use swarm_abi::notifications::PORT;
 use swarm_agent_core::ingress::ClaimMessage;
 use swarm_agent_net::{
@@ -28,10 +29,7 @@ use tokio::{
 };
 use tracing::debug;
 
-use crate::{
-    host::interfaces::is_nat_bridge,
-    network::{Network, lock},
-};
+use crate::{host::interfaces::is_nat_bridge, network::Network};
 
 /// The number of probes for a new address, and the timeout of each.
 const PROBES: (u32, Duration) = (3, Duration::from_millis(300));
@@ -113,11 +111,11 @@ impl IngressAddresses {
 
     /// Whether a shutdown that began `elapsed` ago still waits for a successor.
     pub(super) fn delays_shutdown(&self, elapsed: Duration) -> bool {
-        lock(&self.handovers).values().any(|limit| elapsed < *limit)
+        self.handovers.lock().values().any(|limit| elapsed < *limit)
     }
 
     pub(super) fn send_through(&self, socket: &Arc<UdpSocket>) {
-        *lock(&self.socket) = Arc::downgrade(socket);
+        *self.socket.lock() = Arc::downgrade(socket);
     }
 
     pub(super) fn receive(&self, sender: Ipv4Addr, message: ClaimMessage) {
@@ -125,7 +123,7 @@ impl IngressAddresses {
     }
 
     fn send(&self, peer: Ipv4Addr, message: ClaimMessage) {
-        let (socket, text) = (lock(&self.socket).upgrade(), message.to_string());
+        let (socket, text) = (self.socket.lock().upgrade(), message.to_string());
         if let Some(Err(error)) =
             socket.map(|it| it.try_send_to(text.as_bytes(), (peer, PORT).into()))
         {

@@ -256,8 +256,8 @@ impl BlobSource for NoSource {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
+    use parking_lot::Mutex;
     use swarm_model::id::ID_LEN;
 
     use super::*;
@@ -278,7 +278,7 @@ mod tests {
         let made = Mutex::new(String::new());
         let copy = |image: LocalImage| {
             let letter = &image.node.as_str()[..1];
-            made.lock().unwrap().push_str(letter);
+            made.lock().push_str(letter);
             let failure = match letter {
                 "b" => PullFailure::Source("wrong bytes".to_owned()),
                 "f" => PullFailure::Store("no space".to_owned()),
@@ -288,7 +288,7 @@ mod tests {
             ready(Err(ExecutorError::NoSuchImage { image, failure }))
         };
         let outcome = try_sources(find, copy, false).await;
-        (made.into_inner().unwrap(), outcome)
+        (made.into_inner(), outcome)
     }
 
     #[tokio::test]

@@ -19,16 +19,17 @@ mod standby;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags};
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp, room::DiskUsage};
 use swarm_disk::Survives;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;
-use swarm_executor_base::sys::{dir_tree, mutex::lock, time};
+use swarm_executor_base::sys::{dir_tree, time};
 
 pub use self::backup::Staging;
 use super::{Record, STAGING_PREFIX, Volume, VolumeStore, check_name, discard};
@@ -172,7 +173,7 @@ impl VolumeDisk {
     /// reserve.
     fn swap_in(&self, path: &Path, stamp: &Stamp) -> io::Result<()> {
         static RESERVE_IN_USE: Mutex<()> = Mutex::new(());
-        let _alone = lock(&RESERVE_IN_USE);
+        let _alone = RESERVE_IN_USE.lock();
         let (reserve, json) = (self.0.root.join(RESERVE), serde_json::to_vec(stamp)?);
         let file = fs::OpenOptions::new().write(true).open(&reserve)?;
         file.write_all_at(&json, 0)?;

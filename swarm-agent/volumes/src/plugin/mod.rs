@@ -19,10 +19,10 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use swarm_agent_plugin::{Kind, Plugins};
-use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::{keyed_lock::KeyedLock, time};
 use swarm_executor_base::{ContainerId, Error};
 use swarm_model::types::{VolumeDriver, is_plugin_named};
@@ -223,9 +223,12 @@ impl PluginVolumes {
 
     /// Asks each plugin once.
     async fn learn_scope(&self, driver: &Driver) -> Result<(), swarm_agent_plugin::Error> {
-        if !lock(&self.0.scopes).contains_key(driver.name()) {
+        if !self.0.scopes.lock().contains_key(driver.name()) {
             let is_global = driver.is_global().await?;
-            lock(&self.0.scopes).insert(driver.name().to_owned(), is_global);
+            self.0
+                .scopes
+                .lock()
+                .insert(driver.name().to_owned(), is_global);
         }
         Ok(())
     }
@@ -233,7 +236,7 @@ impl PluginVolumes {
     fn of_record(&self, name: &str, record: Record) -> Volume {
         Volume {
             name: name.to_owned(),
-            is_global: lock(&self.0.scopes).get(&record.plugin) == Some(&true),
+            is_global: self.0.scopes.lock().get(&record.plugin) == Some(&true),
             driver: VolumeDriver::Plugin(record.plugin),
             labels: record.labels,
             options: record.options,

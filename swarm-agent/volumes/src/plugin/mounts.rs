@@ -17,7 +17,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use super::protocol::{Driver, is_refusal};
 use super::records::Lease;
-use super::{PluginVolumes, Source, error_of, failure, lock, lookup};
+use super::{PluginVolumes, Source, error_of, failure, lookup};
 
 /// How long a start waits for a plugin that is not up, as dockerd does. After a boot it may come
 /// later than the agent.
@@ -105,9 +105,9 @@ impl PluginVolumes {
         let is_due = |lease: &Lease| lease.holder == holder && !lease.is_released;
         let attempts = self.begin_unmounts(is_due).into_iter();
         let waits = attempts.map(|(plugin, first_attempt)| async move {
-            let is_slow = lock(&self.0.slow).contains(&plugin);
+            let is_slow = self.0.slow.lock().contains(&plugin);
             if !is_slow && timeout(RELEASE_TIMEOUT, first_attempt).await.is_err() {
-                lock(&self.0.slow).insert(plugin);
+                self.0.slow.lock().insert(plugin);
             }
         });
         join_all(waits).await;
@@ -183,7 +183,7 @@ impl PluginVolumes {
                 unmounted => unmounted?,
             }
             self.end_lease(&id);
-            lock(&self.0.slow).remove(&lease.plugin);
+            self.0.slow.lock().remove(&lease.plugin);
         }
         Ok(())
     }

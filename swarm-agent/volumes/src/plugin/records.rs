@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use swarm_disk::Survives;
 use swarm_executor_base::sys::blocking::blocking;
@@ -69,7 +69,7 @@ impl Records {
     }
 
     pub(super) fn stored(&self) -> MutexGuard<'_, Stored> {
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stored.lock()
     }
 
     pub(super) fn volume(&self, name: &str) -> Option<Record> {

@@ -1,12 +1,8 @@
 //! A server that responds from a recording, and notes requests that differ from it.
 
-use std::{
-    cell::RefCell,
-    collections::BTreeMap,
-    rc::Rc,
-    sync::{Arc, Mutex},
-};
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::Arc};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -115,7 +111,6 @@ impl Server {
         let Some(at) = unused.copied() else {
             self.mismatches
                 .lock()
-                .unwrap()
                 .push(format!("not recorded: {route}"));
             let body = r#"{"message":"page not found"}"#;
             return format!(
@@ -130,7 +125,7 @@ impl Server {
             let sent: Value = serde_json::from_str(body).unwrap_or_default();
             if sent != exchange.asked {
                 let mismatch = format!("{route}: sent {sent}, recorded {}", exchange.asked);
-                self.mismatches.lock().unwrap().push(mismatch);
+                self.mismatches.lock().push(mismatch);
             }
         }
         let mut head = format!("{}\r\n", exchange.status);

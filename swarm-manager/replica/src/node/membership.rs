@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -293,7 +293,7 @@ impl<P: Platform> RaftNode<P> {
     /// Notes that a learner's manager wants to become a voter.
     pub(crate) fn note_joining(&self, id: RaftId) {
         let now = self.uptime();
-        let mut joining = self.joining.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut joining = self.joining.lock();
         joining.retain(|_, at| now.saturating_sub(*at) < JOIN_SILENCE);
         joining.insert(id, now);
     }
@@ -304,7 +304,7 @@ impl<P: Platform> RaftNode<P> {
         began: Duration,
     ) -> Result<Vec<RaftMember>, UnreadableMember> {
         let voters = self.voters();
-        let joining = self.joining.lock().unwrap_or_else(PoisonError::into_inner);
+        let joining = self.joining.lock();
         let members = self.members().into_iter();
         members
             .map(|(raft_id, member)| {

@@ -8,11 +8,7 @@ pub(crate) mod join;
 mod membership;
 pub(crate) mod write;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use openraft::{
     Config, ConfigError, Instant as _, LinearizerOption, ReadPolicy, SnapshotPolicy,
@@ -23,6 +19,7 @@ use openraft::{
     raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse},
     type_config::TypeConfigExt as _,
 };
+use parking_lot::{Mutex, MutexGuard};
 use swarm_model::{
     error::{Code, ControlError},
     id::NodeId,
@@ -278,7 +275,7 @@ impl<P: Platform> RaftNode<P> {
     }
 
     fn contact(&self) -> MutexGuard<'_, ContactSender<P>> {
-        self.contact.lock().unwrap_or_else(PoisonError::into_inner)
+        self.contact.lock()
     }
 
     /// Whether the leader was in contact recently. Always true if this manager is the leader.
@@ -462,7 +459,7 @@ impl<P: Platform> RaftNode<P> {
     }
 
     fn retiring(&self) -> MutexGuard<'_, Option<Contact<P>>> {
-        self.retiring.lock().unwrap_or_else(PoisonError::into_inner)
+        self.retiring.lock()
     }
 
     /// Handles a snapshot from a leader.
@@ -485,7 +482,7 @@ impl<P: Platform> RaftNode<P> {
     }
 
     fn silence(&self) -> MutexGuard<'_, LeaderContact<InstantOf<P::Types>>> {
-        self.silence.lock().unwrap_or_else(PoisonError::into_inner)
+        self.silence.lock()
     }
 
     /// Whether the other managers must be asked for the removed nodes before this one accepts

@@ -5,9 +5,10 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_abi::config::DEFAULT_MASQUERADE_PORT_MAX;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
@@ -83,7 +84,7 @@ impl Quota {
     }
 
     fn lock(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.taken.lock()
     }
 }
 

@@ -5,11 +5,12 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
+    sync::{Arc, mpsc},
     time::Duration,
 };
 
 use openraft::storage::IOFlushed;
+use parking_lot::{Mutex, MutexGuard};
 use swarm_manager_core::control::SLOW_SYNC;
 use tokio::sync::oneshot;
 
@@ -61,7 +62,7 @@ const KEPT_BYTES: usize = 1 << 20;
 
 impl Recent {
     fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

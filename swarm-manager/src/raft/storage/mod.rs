@@ -22,9 +22,10 @@ pub(crate) mod tests;
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use redb::{
     Builder, Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition,
 };
@@ -110,7 +111,7 @@ impl StateDb {
     }
 
     fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+        self.journal.lock()
     }
 
     /// Makes sure that the table `log` has all entries before `end`.
@@ -139,10 +140,7 @@ impl StateDb {
         &self,
         change: impl FnOnce(&mut Vec<Stored>) -> Option<T>,
     ) -> io::Result<Option<T>> {
-        let _alone = self
-            .changing_snapshots
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.changing_snapshots.lock();
         let mut all = self.snapshots()?;
         let changed = change(&mut all);
         if changed.is_some() {
@@ -173,10 +171,7 @@ impl StateDb {
     }
 
     fn note(&self, name: &str, current: impl FnOnce() -> RemovedNodes) -> io::Result<()> {
-        let _alone = self
-            .noting_removed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.noting_removed.lock();
         self.put_meta(name, &current())
     }
 

@@ -5,18 +5,13 @@
 //! file would not do: what its removal frees goes to the container that fills the disk, or to the
 //! blocks that ext4 reserves for root.
 
-use std::{
-    fs::File,
-    io,
-    ops::Bound,
-    path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{fs::File, io, ops::Bound, path::Path};
 
 use nix::{
     fcntl::{FallocateFlags, fallocate},
     sys::statvfs::fstatvfs,
 };
+use parking_lot::{Mutex, MutexGuard};
 use redb::{BackendError, DatabaseError, StorageBackend, backends::FileBackend};
 
 /// The least and the most that is allocated beyond the database's end. In between it is the
@@ -59,7 +54,7 @@ impl ReservingFile {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Whether the disk has room for the reserve of a database of this length, and as much again.

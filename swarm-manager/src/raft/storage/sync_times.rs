@@ -1,9 +1,11 @@
 //! Measures the synced writes of the log, for the metrics and the problem `slow-disk`.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// A sync that has run for this long counts before it ends, because it may never end.
 const HUNG_AFTER: Duration = Duration::from_secs(10);
@@ -44,7 +46,7 @@ pub(crate) struct SyncTimer(Arc<Mutex<SyncTimes>>);
 
 impl SyncTimer {
     fn lock(&self) -> MutexGuard<'_, SyncTimes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn times(&self) -> SyncTimes {

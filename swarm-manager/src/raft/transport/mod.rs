@@ -10,7 +10,7 @@ pub(crate) mod rivals;
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::{Duration, Instant},
 };
 
@@ -24,6 +24,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_manager_replica::{
     ElectionBackoff, SharedStore, appends,
@@ -96,7 +97,7 @@ impl Transport {
     }
 
     fn peer(&self, target: RaftId, node: &Member) -> Arc<Peer> {
-        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock();
         let known = peers.get(&target).filter(|peer| peer.member == *node);
         known.cloned().unwrap_or_else(|| {
             let link = || Link::new(node.clone(), Arc::clone(&self.identity));
@@ -153,9 +154,7 @@ struct Peer {
 
 impl Peer {
     fn bandwidth(&self) -> MutexGuard<'_, Bandwidth> {
-        self.bandwidth
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.bandwidth.lock()
     }
 }
 
@@ -190,7 +189,7 @@ impl Link {
 
     /// The client for a new call. The slack counts twice: for the handshakes and for the reply.
     fn client(&self, slack: Duration) -> io::Result<RaftClient<Channel>> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let now = Instant::now();
         if state
             .waiting_since
@@ -206,7 +205,7 @@ impl Link {
 
     /// Records that a reply arrived, whatever it says.
     fn replied(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.waiting_since = None;
     }
 }

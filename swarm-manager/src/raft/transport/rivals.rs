@@ -4,10 +4,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_model::id::NodeId;
 
 /// A rival that has been silent for this long is forgotten.
@@ -29,7 +30,7 @@ impl Rivals {
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.0.lock();
         heard.retain(|_, at| at.elapsed() < SILENCE);
         heard
     }

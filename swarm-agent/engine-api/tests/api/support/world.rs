@@ -1,11 +1,9 @@
 //! What the fakes share: the objects of a small cluster, with the names and addresses of the
 //! captured one.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard},
-};
+use std::collections::BTreeMap;
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_api::{
     container::{Container, ContainerNetwork, ContainerState, TASK_ID_LABEL},
     logs::LogLine,
@@ -101,7 +99,7 @@ impl World {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 }
 

@@ -4,15 +4,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use nix::unistd::{Pid, gettid};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{keyed_lock::KeyedLock, mount_table, mutex::lock};
+use super::{keyed_lock::KeyedLock, mount_table};
 
 /// How long a file system may take to respond.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -109,7 +110,7 @@ impl FileSystem {
 
     /// The counters of the thread whose turn it is (proc_pid_io(5)).
     fn io_counters(&self) -> Option<String> {
-        let thread = *lock(&HOLDERS).get(&self.name)?;
+        let thread = *HOLDERS.lock().get(&self.name)?;
         fs::read_to_string(format!("/proc/self/task/{thread}/io")).ok()
     }
 }
@@ -132,9 +133,9 @@ async fn detached<T: Send + 'static>(
     let alone = LOCKS.lock(&name).await;
     let (sender, done) = oneshot::channel();
     std::thread::Builder::new().spawn(move || {
-        lock(&HOLDERS).insert(name.clone(), gettid());
+        HOLDERS.lock().insert(name.clone(), gettid());
         let result = work();
-        lock(&HOLDERS).remove(&name);
+        HOLDERS.lock().remove(&name);
         drop(sender.send((result, alone)));
     })?;
     Ok(done.await.map_err(io::Error::other)?.0)

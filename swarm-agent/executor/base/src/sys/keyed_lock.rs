@@ -2,8 +2,9 @@
 //! each other, all others do not.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 #[derive(Debug, Default)]
@@ -15,7 +16,7 @@ impl KeyedLock {
     /// Waits until no other caller holds the key.
     pub async fn lock(&self, key: &str) -> OwnedMutexGuard<()> {
         let lock = {
-            let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.locks.lock();
             // Locks that only the map refers to are not in use.
             locks.retain(|_, lock| Arc::strong_count(lock) > 1);
             Arc::clone(locks.entry(key.to_owned()).or_default())
@@ -38,7 +39,7 @@ mod tests {
         let b = locks.lock("b").now_or_never().expect("another key is free");
         drop((a, b));
         let c = locks.lock("c").await;
-        assert_eq!(locks.locks.lock().unwrap().len(), 1);
+        assert_eq!(locks.locks.lock().len(), 1);
         drop(c);
     }
 }

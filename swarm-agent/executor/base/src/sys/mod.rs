@@ -9,7 +9,6 @@ pub mod file_system;
 pub mod keyed_lock;
 pub mod mount_table;
 pub mod mounts;
-pub mod mutex;
 pub mod own_binary;
 pub mod random;
 pub mod tar_reader;

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::pending;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use parking_lot::Mutex;
 use swarm_agent_logs::live::{self, Frame};
 use swarm_agent_logs::{LogQuery, LogSource, LogStream, reader};
-use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
 use swarm_model::logs::driver::LogPlan;
 use tokio::io::AsyncWriteExt as _;
@@ -81,7 +81,7 @@ impl Attachments {
             }
             None => Some(sender),
         };
-        let mut all = lock(&self.clients);
+        let mut all = self.clients.lock();
         let clients = all.entry(id.clone()).or_default();
         clients.retain(|client| !client.run.is_closed());
         clients.push(Client { run, waiting });
@@ -91,7 +91,7 @@ impl Attachments {
     /// Connects the clients that wait to the log shim of a new task.
     pub(super) async fn connect(&self, id: &ContainerId) {
         let waiting: Vec<_> = {
-            let mut all = lock(&self.clients);
+            let mut all = self.clients.lock();
             let clients = all.get_mut(id).into_iter().flatten();
             clients.filter_map(|client| client.waiting.take()).collect()
         };
@@ -107,18 +107,18 @@ impl Attachments {
     }
 
     pub(super) fn started(&self, id: &ContainerId) {
-        for client in lock(&self.clients).get(id).into_iter().flatten() {
+        for client in self.clients.lock().get(id).into_iter().flatten() {
             client.run.send_replace(true);
         }
     }
 
     /// The run has ended. Clients still get the rest of its output.
     pub(super) fn end(&self, id: &ContainerId) {
-        lock(&self.clients).remove(id);
+        self.clients.lock().remove(id);
     }
 
     pub(crate) fn end_all(&self) {
-        lock(&self.clients).clear();
+        self.clients.lock().clear();
     }
 
     pub(crate) async fn attach(

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt;
-use swarm_executor_base::sys::mutex::lock;
+use parking_lot::Mutex;
 use swarm_executor_base::sys::time;
 use swarm_model::health_check::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
@@ -93,7 +93,7 @@ impl HealthMonitors {
         let history = self.containers.directory(id).history();
         let started_at = history.started_at.unwrap_or(record.created_at);
 
-        lock(&self.monitors).entry(id.clone()).or_insert_with(|| {
+        self.monitors.lock().entry(id.clone()).or_insert_with(|| {
             let (sender, health) = watch::channel(Health::resumed(history.was_healthy));
             let check = Check {
                 monitors: Arc::clone(self),
@@ -109,7 +109,7 @@ impl HealthMonitors {
 
     /// The health of a container and every change of it. `None` if it is not checked.
     pub(crate) fn subscribe(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
-        let monitors = lock(&self.monitors);
+        let monitors = self.monitors.lock();
         monitors.get(id).map(|monitor| monitor.health.clone())
     }
 
@@ -131,12 +131,12 @@ impl HealthMonitors {
 
     /// Ends the monitor of a container that is being removed or started again.
     pub(crate) fn forget(&self, id: &ContainerId) {
-        lock(&self.monitors).remove(id);
+        self.monitors.lock().remove(id);
     }
 
     /// Ends all monitors. Their tasks hold this value, so dropping it would not end them.
     pub(crate) fn end_all(&self) {
-        lock(&self.monitors).clear();
+        self.monitors.lock().clear();
     }
 
     /// Remembers that a probe has succeeded, for the agent that comes after this one.

@@ -4,9 +4,8 @@
 //! ahead of the host's own processes, so it lasts only while a task with a reservation runs.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
-use swarm_executor_base::sys::mutex::lock;
+use parking_lot::Mutex;
 
 use super::record::Record;
 use crate::containerd::{Engine, cgroup};
@@ -34,14 +33,14 @@ impl Engine {
                 protection,
                 score: None,
             };
-            let mut all = lock(&self.oom_scores);
+            let mut all = self.oom_scores.lock();
             all.insert(id.clone(), scored);
             apply(&mut all);
         }
     }
 
     pub(super) fn remove_oom_score(&self, id: &ContainerId) {
-        let mut all = lock(&self.oom_scores);
+        let mut all = self.oom_scores.lock();
         all.remove(id);
         apply(&mut all);
     }

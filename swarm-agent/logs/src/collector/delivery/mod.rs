@@ -7,12 +7,12 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use swarm_executor_base::sys::mutex::lock;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use swarm_executor_base::sys::random::random;
 use swarm_executor_base::{Timestamp, sys::time};
 
@@ -107,16 +107,15 @@ impl Shared {
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
-        change(&mut lock(&self.state));
+        change(&mut self.state.lock());
         self.changed.notify_all();
     }
 
     /// Waits while `goes_on`, which may depend on the time, and the worker lives.
     fn wait_while(&self, goes_on: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         while !state.is_done && goes_on(&state) {
-            let woken = self.changed.wait_timeout(state, SHORTEST_PAUSE);
-            state = woken.unwrap_or_else(PoisonError::into_inner).0;
+            self.changed.wait_for(&mut state, SHORTEST_PAUSE);
         }
         state
     }
@@ -369,7 +368,7 @@ impl Worker {
             match next {
                 Ok(line) => {
                     bytes += line.text.len() + BYTES_PER_EVENT;
-                    let mut state = lock(&self.shared.state);
+                    let mut state = self.shared.state.lock();
                     (state.bytes, state.lines) = (state.bytes - footprint(&line), state.lines - 1);
                     if state.lines == 0 {
                         self.shared.changed.notify_all();

@@ -132,7 +132,7 @@ fn an_explicit_blocking_mode_waits_out_a_stall_and_attempts_go_on_after_the_exit
     let next = || batches.recv_timeout(DEADLINE).unwrap().remove(0).text;
     assert_eq!(next(), "a");
     drop(shared.wait_while(State::is_healthy));
-    assert!(!lock(&shared.state).has_exited);
+    assert!(!shared.state.lock().has_exited);
     verdicts.send(Ok(())).unwrap();
     drop(shared.wait_while(|state| !state.has_exited));
     for _ in 0..4 {

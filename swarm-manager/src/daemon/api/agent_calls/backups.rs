@@ -1,11 +1,8 @@
 //! Has agents do the jobs of off-site backups that are due, and stores their outcomes.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
 use swarm_manager_core::{
     control::take_backup_outcome,
@@ -42,7 +39,7 @@ pub(crate) struct BackupJobs(Mutex<BTreeMap<Slot, BackupActivity>>);
 
 impl BackupJobs {
     fn all(&self) -> MutexGuard<'_, BTreeMap<Slot, BackupActivity>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn activities(&self) -> Vec<BackupActivity> {

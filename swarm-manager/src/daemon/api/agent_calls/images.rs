@@ -4,13 +4,14 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use swarm_manager_core::local_images::Transfer;
 use swarm_model::{
     agent_call::{AgentRequest, CallFailure, ImageInfo, ReplyItem},
@@ -58,7 +59,7 @@ impl Default for TransferSlots {
 
 impl TransferSlots {
     fn of_node(&self, node: NodeId) -> Arc<Semaphore> {
-        let mut by_node = self.by_node.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_node = self.by_node.lock();
         by_node.retain(|_, slots| slots.strong_count() > 0);
         let entry = by_node.entry(node).or_default();
         let slots = entry.upgrade();

@@ -1,13 +1,10 @@
 //! Leads a network test: one call to each node, whose steps all nodes take together. A node keeps
 //! its probes' interfaces as long as its call lasts, so a cancelled test leaves nothing behind.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use swarm_manager_core::network_test::{Member, NetworkTest, Outcome, report};
 use swarm_model::{
     agent_call::{
@@ -48,7 +45,7 @@ pub(super) struct NetworkTests {
 
 impl Relay {
     pub(crate) fn last_network_test(&self) -> (Timestamp, Vec<NetworkProblem>) {
-        lock(&self.tests.last).clone()
+        self.tests.last.lock().clone()
     }
 }
 
@@ -69,23 +66,19 @@ struct Requester<'a>(&'a NetworkTests, &'a NodeId);
 
 impl Drop for Requester<'_> {
     fn drop(&mut self) {
-        lock(&self.0.requesters).remove(self.1);
+        self.0.requesters.lock().remove(self.1);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Tests all nodes.
 pub(super) async fn of_swarm(running: &Running) -> NetworkTestReport {
     let test = {
         let store = running.raft.store().read();
-        let mut cursor = lock(&running.agents.tests.cursor);
+        let mut cursor = running.agents.tests.cursor.lock();
         NetworkTest::of_swarm(&store, &mut cursor, &mut SystemRandom)
     };
     let report = run(running, &test, None).await;
-    *lock(&running.agents.tests.last) = (now(), report.problems.clone());
+    *running.agents.tests.last.lock() = (now(), report.problems.clone());
     report
 }
 
@@ -95,14 +88,14 @@ pub(super) async fn of_node(
     node: &NodeId,
 ) -> Result<NetworkTestReport, ControlError> {
     let tests = &running.agents.tests;
-    if !lock(&tests.requesters).insert(node.clone()) {
+    if !tests.requesters.lock().insert(node.clone()) {
         let text = format!("a network test of node {node} is running already");
         return Err(ControlError::new(Code::FailedPrecondition, text));
     }
     let _requester = Requester(tests, node);
     let test = {
         let store = running.raft.store().read();
-        NetworkTest::of_node(&store, node, &mut lock(&tests.cursor), &mut SystemRandom)
+        NetworkTest::of_node(&store, node, &mut tests.cursor.lock(), &mut SystemRandom)
     };
     Ok(run(running, &test, Some(node)).await)
 }

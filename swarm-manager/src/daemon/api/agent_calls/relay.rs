@@ -4,12 +4,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use swarm_model::{
     agent_call::{AgentRequest, CallFailure},
@@ -70,7 +71,7 @@ pub(super) struct Accepted {
 
 impl Relay {
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Sends a call to an agent and waits until it accepts. `None` if the agent does not listen.

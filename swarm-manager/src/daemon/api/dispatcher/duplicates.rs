@@ -4,10 +4,10 @@
 use std::{
     collections::BTreeMap,
     net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_model::id::NodeId;
 
 /// A duplicate reports every 10 s.
@@ -37,7 +37,7 @@ impl Duplicates {
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<NodeId, (IpAddr, Instant)>> {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.0.lock();
         heard.retain(|_, (_, at)| at.elapsed() < SILENCE);
         heard
     }

@@ -2,14 +2,10 @@
 //! that a change may concern, and only a batch at a time: thousands of runnable tasks would delay
 //! Raft and the replies to heartbeats, which wait in the same queues.
 
-use std::{
-    collections::BTreeMap,
-    convert::Infallible,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use swarm_manager_core::{
     dispatch::{Feed, RoundPace},
     leader::SessionId,
@@ -78,7 +74,7 @@ impl Rounds {
         let feed = Arc::new(Mutex::new(feed));
         let observed = Arc::clone(&feed);
         store.observe(move |store| {
-            let mut feed = observed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut feed = observed.lock();
             feed.sync(store);
         });
         Self {
@@ -91,11 +87,11 @@ impl Rounds {
 
     /// Locks the feed. The store has to be locked first.
     pub(super) fn feed(&self) -> MutexGuard<'_, Feed<Bytes>> {
-        self.feed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.feed.lock()
     }
 
     fn sessions(&self) -> MutexGuard<'_, BTreeMap<SessionKey, mpsc::Sender<Turn>>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 
     /// Waits until another session may be opened. An agent that gives up meanwhile costs nothing.

@@ -6,10 +6,11 @@ mod progress;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_model::{
     error::{Code, ControlError},
     id::{NodeId, Random as _},
@@ -95,7 +96,7 @@ impl LogRequest {
 
 impl Broker {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Opens an agent's stream, which begins with the open requests.

@@ -3,7 +3,6 @@
 use std::{
     convert::Infallible,
     pin::Pin,
-    sync::PoisonError,
     task::{Context, Poll},
     time::Duration,
 };
@@ -104,7 +103,7 @@ impl MiddlewareLayer {
     /// Waits until another manager leads than `tried` (`None` for this manager), at most until
     /// `until`.
     async fn await_other_leader(&self, tried: Option<&Member>, until: Instant) {
-        *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.leader.lock() = None;
         let Ok(running) = self.manager.running() else {
             return;
         };

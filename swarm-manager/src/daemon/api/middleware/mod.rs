@@ -9,13 +9,14 @@ mod routes;
 use std::{
     convert::Infallible,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 use swarm_manager_replica::timing::LEADER_WAIT_TIMEOUT;
 use swarm_model::{
     error::{Code, ControlError},
@@ -230,7 +231,7 @@ impl MiddlewareLayer {
     }
 
     fn channel_to(&self, running: &Running, member: &Member) -> Result<Channel, ControlError> {
-        let mut known = self.leader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.leader.lock();
         if let Some((at, channel)) = &*known
             && at == member
         {

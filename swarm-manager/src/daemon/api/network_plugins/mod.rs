@@ -4,11 +4,9 @@
 mod leftovers;
 mod worker;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_manager_core::network_plugins;
 use swarm_model::{
     assignments::AttachRequest,
@@ -26,7 +24,7 @@ pub(crate) struct Workers(Mutex<BTreeMap<NetworkId, Arc<Worker>>>);
 
 impl Workers {
     fn all(&self) -> MutexGuard<'_, BTreeMap<NetworkId, Arc<Worker>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

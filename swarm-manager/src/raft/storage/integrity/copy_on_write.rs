@@ -1,15 +1,9 @@
 //! A redb backend that reads the file and keeps all writes in memory. redb repairs a database when
 //! it opens it, but an integrity check must not change it.
 
-use std::{
-    collections::BTreeMap,
-    fs::File,
-    io,
-    os::unix::fs::FileExt as _,
-    path::Path,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
+use parking_lot::Mutex;
 use redb::StorageBackend;
 
 const PAGE: u64 = 4096;
@@ -84,15 +78,11 @@ fn outside() -> io::Error {
 
 impl StorageBackend for CopyOnWrite {
     fn len(&self) -> io::Result<u64> {
-        Ok(self
-            .layer
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .len)
+        Ok(self.layer.lock().len)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let layer = self.layer.lock().unwrap_or_else(PoisonError::into_inner);
+        let layer = self.layer.lock();
         if offset + out.len() as u64 > layer.len {
             return Err(outside());
         }
@@ -108,7 +98,7 @@ impl StorageBackend for CopyOnWrite {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut layer = self.layer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut layer = self.layer.lock();
         let layer = &mut *layer;
         if len < layer.len {
             layer.visible = layer.visible.min(len);
@@ -130,7 +120,7 @@ impl StorageBackend for CopyOnWrite {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut layer = self.layer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut layer = self.layer.lock();
         layer.len = layer.len.max(offset + data.len() as u64);
         let mut rest = data;
         Self::pages_of(offset, data.len(), |number, within, count| {

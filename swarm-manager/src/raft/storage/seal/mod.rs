@@ -12,10 +12,11 @@ use std::{
     collections::BTreeSet,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use swarm_model::{
     autolock::{KeyId, KeyRing, ManagerLock, SecretKey},
     types::FeatureLevel,
@@ -177,9 +178,8 @@ impl Sealer {
         }
     }
 
-    fn earlier(&self) -> std::sync::MutexGuard<'_, Vec<Weak<Keys>>> {
-        let earlier = self.shared.earlier.lock();
-        earlier.unwrap_or_else(PoisonError::into_inner)
+    fn earlier(&self) -> parking_lot::MutexGuard<'_, Vec<Weak<Keys>>> {
+        self.shared.earlier.lock()
     }
 }
 

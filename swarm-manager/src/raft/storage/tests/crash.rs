@@ -9,11 +9,12 @@ use std::{
     path::Path,
     process::Command,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use redb::{Database, StorageBackend, backends::FileBackend, backends::InMemoryBackend};
 
 use super::fixture::{Expected, after, carry_out, observe, open_with_journal, steps};
@@ -77,11 +78,11 @@ struct Volatile(Arc<Mutex<Disk>>);
 
 impl StorageBackend for Volatile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.lock().unwrap().current.len() as u64)
+        Ok(self.0.lock().current.len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let disk = self.0.lock().unwrap();
+        let disk = self.0.lock();
         let start = usize::try_from(offset).unwrap();
         let end = start + out.len();
         let found = disk.current.get(start..end);
@@ -90,14 +91,14 @@ impl StorageBackend for Volatile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut disk = self.0.lock().unwrap();
+        let mut disk = self.0.lock();
         disk.tick()?;
         disk.current.resize(usize::try_from(len).unwrap(), 0);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut disk = self.0.lock().unwrap();
+        let mut disk = self.0.lock();
         disk.tick()?;
         disk.durable = disk.current.clone();
         disk.pending.clear();
@@ -105,7 +106,7 @@ impl StorageBackend for Volatile {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut disk = self.0.lock().unwrap();
+        let mut disk = self.0.lock();
         let alive = disk.tick();
         let start = usize::try_from(offset).unwrap();
         if disk.operations.load(Ordering::SeqCst) <= disk.fails_at.saturating_add(1) {
@@ -181,8 +182,8 @@ fn power_loss_at_every_write_and_sync_loses_nothing_acknowledged() {
     let sealer = Sealer::open(dir.path(), false, None).unwrap();
     let (disk, _, rest) = run_until_failure(dir.path(), &sealer, &image, usize::MAX);
     assert_eq!(rest, None);
-    let operations = disk[0].0.lock().unwrap().operations.load(Ordering::SeqCst);
-    let is_used = |disk: &Volatile| disk.0.lock().unwrap().durable.iter().any(|byte| *byte != 0);
+    let operations = disk[0].0.lock().operations.load(Ordering::SeqCst);
+    let is_used = |disk: &Volatile| disk.0.lock().durable.iter().any(|byte| *byte != 0);
     assert!(disk.iter().all(is_used));
     assert!(operations > 60, "{operations}");
     for fails_at in 0..operations {
@@ -190,7 +191,7 @@ fn power_loss_at_every_write_and_sync_loses_nothing_acknowledged() {
             run_until_failure(dir.path(), &sealer, &image, fails_at);
         for seed in 0..5 {
             let [image, records] =
-                (disk.each_ref()).map(|disk| disk.0.lock().unwrap().after_power_loss(seed));
+                (disk.each_ref()).map(|disk| disk.0.lock().after_power_loss(seed));
             fs::write(dir.path().join(JOURNAL_FILE), records).unwrap();
             let backend = InMemoryBackend::new();
             backend.set_len(image.len() as u64).unwrap();

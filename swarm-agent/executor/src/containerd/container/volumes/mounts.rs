@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent_volumes::Kept;
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::file_system::{FileSystem, MOUNT_TIMEOUT};
@@ -36,7 +36,7 @@ impl Claims {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<ContainerId, ContainerSpec>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

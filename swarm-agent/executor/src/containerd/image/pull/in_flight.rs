@@ -2,11 +2,12 @@
 //! outcome: the tasks of one service often start together.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::{Mutex, MutexGuard};
 use swarm_agent_images::registry::Repository;
 
 use super::Purpose;
@@ -34,31 +35,25 @@ pub(crate) struct Pulls {
 impl Pulls {
     /// Has [`Self::last_failure`] ask this client while it exists.
     pub(super) fn observe(&self, image: &str, client: &Arc<Repository>) {
-        let mut all = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.clients.lock();
         all.retain(|(_, client)| client.strong_count() > 0);
         all.push((image.to_owned(), Arc::downgrade(client)));
     }
 
     pub(crate) fn last_failure(&self, image: &str) -> Option<PullFailure> {
-        let all = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.clients.lock();
         let mut own = all.iter().filter(|(other, _)| other == image);
         own.find_map(|(_, client)| client.upgrade()?.last_failure())
     }
 
     /// Keeps a task's credentials, with which the garbage collector asks for the task's image.
     pub(super) fn remember(&self, image: &ImageReference, credentials: &RegistryCredentials) {
-        let mut all = self
-            .credentials
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.credentials.lock();
         all.insert(image.familiar_name(), credentials.clone());
     }
 
     pub(crate) fn credentials(&self, image: &ImageReference) -> Option<RegistryCredentials> {
-        let all = self
-            .credentials
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let all = self.credentials.lock();
         all.get(&image.familiar_name()).cloned()
     }
 
@@ -80,7 +75,7 @@ impl Pulls {
     }
 
     fn outages(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, PullFailure)>> {
-        let mut outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outages = self.outages.lock();
         outages.retain(|_, (since, _)| since.elapsed() < OUTAGE);
         outages
     }
@@ -88,7 +83,7 @@ impl Pulls {
     /// The pull that is in progress for an equal request, else a new one. A pull is dropped with
     /// the last caller that waits for it.
     pub(super) fn join(&self, key: Key, start: impl FnOnce() -> Pull) -> Shared<Pull> {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         running.retain(|(_, pull)| pull.upgrade().is_some());
         let same = running.iter().find(|(other, _)| *other == key);
         if let Some(pull) = same.and_then(|(_, pull)| pull.upgrade()) {
