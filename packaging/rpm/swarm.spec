@@ -37,11 +37,6 @@ if [ "$1" = 0 ]; then /usr/libexec/swarm/host-setup removing; fi
 
 %postun
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
-# A downgrade to 0.3.0. Its host-setup is in place already, and would never remove these files.
-if [ "$1" != 0 ] && ! grep -qs provide-docker /usr/libexec/swarm/host-setup; then
-    if grep -qs '^# From the package swarm' /usr/bin/docker; then rm /usr/bin/docker; fi
-    rm -f /usr/libexec/swarm/docker /run/swarm/read-only/swarm.sock
-fi
 
 %files
 %defattr(-,root,root,-)

@@ -18,14 +18,14 @@ const DEPENDENCIES: &str = "Package: base\nStatus: install ok installed\nVersion
     Architecture: all\nMaintainer: nobody\nDescription: base\n\
     Provides: libc6 (= 99), libgcc-s1, containerd.io (= 99), ca-certificates, systemd\n";
 
-/// Builds version 0.3.0 of a package with one script, in a directory of the root.
+/// Builds a package with one script, in a directory of the root.
 fn package(root: &Root, format: Format, name: &str, (file, script): (&str, &str)) -> PathBuf {
     root.script(&format!("{name}/tree{file}"), script);
     let directory = root.path(name);
     let package = directory.join("package");
     if format == Format::Deb {
         let control = format!(
-            "Package: {name}\nVersion: 0.3.0\nArchitecture: all\nMaintainer: nobody\n\
+            "Package: {name}\nVersion: 1\nArchitecture: all\nMaintainer: nobody\n\
              Description: {name}\n"
         );
         root.write(&format!("{name}/tree/DEBIAN/control"), &control);
@@ -34,7 +34,7 @@ fn package(root: &Root, format: Format, name: &str, (file, script): (&str, &str)
         run(dpkg.args([&directory.join("tree"), &package]));
     } else {
         let spec = format!(
-            "Name: {name}\nVersion: 0.3.0\nRelease: 1\nSummary: {name}\nLicense: MIT\n\
+            "Name: {name}\nVersion: 1\nRelease: 1\nSummary: {name}\nLicense: MIT\n\
              BuildArch: noarch\n%description\n{name}\n%install\nmkdir -p %{{buildroot}}\n\
              cp -a %{{_topdir}}/tree/usr %{{buildroot}}\n%files\n{file}\n"
         );
@@ -87,39 +87,6 @@ fn the_deb_provides_docker_only_while_no_other_package_does() {
 #[test]
 fn the_rpm_provides_docker_only_while_no_other_package_does() {
     yields_to_another_package(Format::Rpm);
-}
-
-fn downgrades(format: Format) {
-    const READ_ONLY_SOCKET: &str = "run/swarm/read-only/swarm.sock";
-    let root = Root::new(format);
-    let host_setup = ("/usr/libexec/swarm/host-setup", "exit 0");
-    let previous = package(&root, format, "swarm", host_setup);
-    let files = [
-        "usr/bin/docker",
-        "usr/libexec/swarm/docker",
-        READ_ONLY_SOCKET,
-    ];
-    root.install();
-    root.write(READ_ONLY_SOCKET, "");
-    root.install();
-    assert_eq!(files.map(|file| root.has(file)), [true; 3]);
-    root.install_file(&previous);
-    assert_eq!(files.map(|file| root.has(file)), [false; 3]);
-
-    root.script("usr/bin/docker", CLIENT);
-    root.install();
-    root.install_file(&previous);
-    assert_eq!(docker(&root), THEIRS);
-}
-
-#[test]
-fn a_downgrade_of_the_deb_removes_only_our_docker() {
-    downgrades(Format::Deb);
-}
-
-#[test]
-fn a_downgrade_of_the_rpm_removes_only_our_docker() {
-    downgrades(Format::Rpm);
 }
 
 #[test]
