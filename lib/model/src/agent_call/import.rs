@@ -108,7 +108,7 @@ pub struct SurveyedVolume {
     pub own_bytes: Option<u64>,
     /// Both engines have the name, and ours is no copy of Docker's.
     pub clashes: bool,
-    /// What a copy in this direction would do. `None` from an agent of release 0.3.0.
+    /// What a copy in this direction would do. The survey fills in both.
     pub to_own: Option<Verdict>,
     pub to_docker: Option<Verdict>,
     /// Its plugin has the scope `global`: every node reaches the same data.

@@ -44,8 +44,6 @@ pub struct PageLinkRequest {
     #[debug(skip)]
     pub key: String,
     /// Whether the page stays on, with its address and its sessions, after restarts of the agent.
-    // An agent of 0.4.0 refuses the member.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub persist: bool,
 }
 

@@ -19,7 +19,7 @@ pub struct Status {
     /// Without a quorum, only the managers are known.
     pub has_quorum: bool,
     pub managers: Vec<ManagerSummary>,
-    /// Missing without a quorum, and under a leader of 0.4.0.
+    /// Missing without a quorum.
     pub counts: Option<StatusCounts>,
     /// The hostname of the holder of each ingress address. Empty while it has none.
     pub ingress_addresses: BTreeMap<String, String>,

@@ -55,7 +55,7 @@ pub struct NodeUsage {
     pub total_memory_bytes: u64,
     /// The space in use on the file system of its state directory.
     pub disk_bytes: u64,
-    /// The size of that file system. 0 for a node of a release before 0.5.0.
+    /// The size of that file system.
     pub total_disk_bytes: u64,
     /// The number of running tasks.
     pub tasks: u64,

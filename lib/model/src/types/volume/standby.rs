@@ -62,7 +62,7 @@ pub struct Standby {
 /// The errors of a cycle on which the leader acts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CycleFault {
-    /// Any other error, or none. An agent of 0.5.0 reports only this.
+    /// Any other error, or none.
     #[default]
     Other,
     /// The target has no room.
