@@ -111,16 +111,17 @@ impl Driver {
     async fn next_event(&mut self, started: Instant) -> Event {
         let timer = self.keeper.wake_at().map(|due| sleep_until(started + due));
         tokio::select! {
-            Some(message) = self.inbox.recv() => {
-                self.callers.extend(message.caller);
-                message.event
-            }
+            biased;
             Some(joined) = self.jobs.join_next() => {
                 let (id, result) = joined.unwrap_or_else(|error| panic::resume_unwind(error.into_panic()));
                 self.note_end(id, &result);
                 Event::Finished(id, result)
             }
             Some(()) = OptionFuture::from(timer) => Event::Timer,
+            Some(message) = self.inbox.recv() => {
+                self.callers.extend(message.caller);
+                message.event
+            }
         }
     }
 

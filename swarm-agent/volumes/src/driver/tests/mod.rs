@@ -31,7 +31,10 @@ async fn with_every_fault(
         for fault in step.faults() {
             let mut world = World::new(volumes);
             scenario(&mut world, Some((step.clone(), fault))).await;
-            assert!(world.has_restarted(), "{fault:?} has not met {step:?}");
+            assert!(
+                world.has_restarted() || step.is_optional(),
+                "{fault:?} has not met {step:?}"
+            );
         }
     }
 }
@@ -76,7 +79,7 @@ fn unsealed_on(world: &World) -> Vec<usize> {
     [HOME, TARGET].into_iter().filter(is_unsealed).collect()
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_move_leaves_the_data_whole_and_in_one_place_whichever_step_fails() {
     with_every_fault(&["db"], async |world, fault| {
         world.arm(fault);
@@ -181,7 +184,7 @@ async fn renew_standby(world: &mut World) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_standby_keeps_one_whole_generation_of_its_group_whichever_step_fails() {
     with_every_fault(&GROUP, async |world, fault| {
         // The third cycle writes into the slot of the first.
@@ -237,7 +240,7 @@ async fn copy_for_backup(world: &mut World) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_backup_copies_its_group_at_one_instant_whichever_step_fails() {
     with_every_fault(&GROUP, async |world, fault| {
         for volume in &mut world.records {

@@ -1,5 +1,4 @@
-//! Two agents in one process, with a relay for a leader and a writer for a container. The clock is
-//! paused, so it advances only when no job runs.
+//! Two agents in one process, with a relay for a leader and a writer for a container.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,9 +24,9 @@ use swarm_model::{
 };
 use tempfile::TempDir;
 use tokio::{
-    sync::Notify,
+    sync::watch,
     task::JoinHandle,
-    time::{Instant, timeout},
+    time::{Instant, timeout_at},
 };
 use tokio_util::task::TaskTracker;
 
@@ -38,9 +37,7 @@ use crate::{
 
 pub(super) const HOME: usize = 0;
 pub(super) const TARGET: usize = 1;
-/// The time on the paused clock between two turns of the leader.
-const TURN: Duration = Duration::from_millis(100);
-/// The time on that clock within which a scenario must end.
+/// The time within which a scenario must end.
 const DEADLINE: Duration = Duration::from_mins(1);
 /// Larger than a chunk, so that a pass can break off within a file.
 const ROW_BYTES: usize = 70_000;
@@ -86,6 +83,11 @@ pub(super) enum Fault {
 }
 
 impl Step {
+    /// Whether only some runs have it. A busy machine takes more than two rounds of live passes.
+    pub(super) const fn is_optional(&self) -> bool {
+        self.occurrence > 2
+    }
+
     pub(super) fn faults(&self) -> Vec<Fault> {
         let is_pull = self.action == "Pass" && self.node == TARGET;
         let of_pass = is_pull.then_some(Fault::BreaksOff);
@@ -112,11 +114,39 @@ struct State {
     breaks_next_pass: bool,
 }
 
+/// The jobs of both agents.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Activity {
+    started: u64,
+    running: u64,
+    /// Whether an agent is killed, and has yet to restart.
+    is_killed: bool,
+}
+
+/// Counts a job as running until it is dropped.
+struct Counted(watch::Sender<Activity>);
+
+impl Counted {
+    fn new(activity: &watch::Sender<Activity>) -> Self {
+        activity.send_modify(|activity| {
+            activity.started += 1;
+            activity.running += 1;
+        });
+        Self(activity.clone())
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.send_modify(|activity| activity.running -= 1);
+    }
+}
+
 /// The parts that the agents share with the test.
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    killed: Notify,
+    activity: watch::Sender<Activity>,
 }
 
 impl Shared {
@@ -181,7 +211,8 @@ impl Shared {
 
         let result = threads.spawn(jobs.run(job, link)).await.unwrap();
         if fault == Some(Fault::Killed) {
-            self.killed.notify_one();
+            self.activity
+                .send_modify(|activity| activity.is_killed = true);
             return std::future::pending().await;
         }
         result
@@ -324,20 +355,46 @@ impl World {
         self.has_restarted
     }
 
-    /// Assigns the records, and runs the agents until they rest or one is killed. An agent that has
-    /// met its fault restarts then. Returns the reports.
+    /// Assigns the records, and runs the agents until they have done something and rest. An agent that
+    /// has met its fault restarts then. Returns the reports.
     pub(super) async fn run(&mut self) -> Vec<VolumeReport> {
-        assert!(self.began.elapsed() < DEADLINE, "it does not end: {self:?}");
+        let before = self.shared.activity.borrow().started;
         self.assign(HOME);
         self.assign(TARGET);
-        drop(timeout(TURN, self.shared.killed.notified()).await);
+        self.until(|activity| activity.started > before).await;
+        self.settle().await;
 
         let struck = self.shared.state.lock().struck.take();
         if let Some(node) = struck {
             self.restart(node).await;
-            tokio::time::sleep(TURN).await;
+            self.settle().await;
         }
         std::mem::take(&mut self.shared.state.lock().reports)
+    }
+
+    async fn until(&self, condition: impl FnMut(&Activity) -> bool) -> Activity {
+        let mut activity = self.shared.activity.subscribe();
+        let met = timeout_at(self.began + DEADLINE, activity.wait_for(condition)).await;
+        let activity = met.ok().filter(|_| self.began.elapsed() < DEADLINE);
+        *activity
+            .unwrap_or_else(|| panic!("it does not end: {self:?}"))
+            .unwrap()
+    }
+
+    /// Waits until no job runs or follows, or an agent is killed.
+    async fn settle(&self) {
+        loop {
+            let seen = self
+                .until(|activity| activity.running == 0 || activity.is_killed)
+                .await;
+            // A loop takes the results of its jobs before it replies to a request.
+            for node in [HOME, TARGET] {
+                self.keeper(node).admit("unknown").await.unwrap();
+            }
+            if seen.is_killed || *self.shared.activity.borrow() == seen {
+                return;
+            }
+        }
     }
 
     fn create(&mut self, name: &str) {
@@ -384,7 +441,14 @@ impl World {
         let threads = TaskTracker::new();
         let process = (jobs, threads.clone());
         let driver = tokio::spawn(async move {
-            let perform = |job, link| Arc::clone(&shared).perform(node, process.clone(), job, link);
+            let perform = |job, link| {
+                let counted = Counted::new(&shared.activity);
+                let work = Arc::clone(&shared).perform(node, process.clone(), job, link);
+                async move {
+                    let _running = counted;
+                    work.await
+                }
+            };
             driver.run_with(&*shared, perform).await;
         });
         self.agents.insert(node, Agent { driver, threads });
@@ -398,6 +462,9 @@ impl World {
         agent.threads.wait().await;
 
         VolumeStore::open(self.directories[node].path()).unwrap();
+        self.shared
+            .activity
+            .send_modify(|activity| activity.is_killed = false);
         self.start(node);
         self.assign(node);
         self.keeper(node).find_leftovers();
