@@ -260,9 +260,7 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
     host.kill_and_restart().await;
     let control = host.control();
     assert_eq!(control.cluster().await.unwrap(), cluster);
-    let ids = |tasks: &[swarm_model::types::Task]| -> Vec<_> {
-        tasks.iter().map(|task| task.id.clone()).collect()
-    };
+    let ids = |tasks: &[Task]| -> Vec<_> { tasks.iter().map(|task| task.id.clone()).collect() };
     let after = tasks_of(&control, &made).await;
     assert_eq!(ids(&after), ids(&tasks));
     let mut agent = Agent::open(&host, &identity).await;

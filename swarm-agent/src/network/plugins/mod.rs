@@ -193,7 +193,7 @@ impl NetworkPlugins {
         let forget = |_: &_| {
             self.drivers
                 .lock()
-                .retain(|known, _| !is_plugin_named(known, name))
+                .retain(|known, _| !is_plugin_named(known, name));
         };
         let plugin = found.inspect_err(forget)?;
         let known = self.drivers.lock().get(plugin.name()).copied();

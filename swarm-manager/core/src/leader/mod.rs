@@ -231,8 +231,8 @@ impl Leader {
         let moves = moves::drive(draft, &self.placements);
         volumes::conclude_rechecks(draft, rng);
         volumes::conclude_searches(draft);
-        let cycles = crate::volumes::standby::drive(draft, &self.placements);
-        let backups = crate::volumes::backups::drive(draft, &self.placements, rng);
+        let cycles = volumes::standby::drive(draft, &self.placements);
+        let backups = volumes::backups::drive(draft, &self.placements, rng);
         [moves, cycles, backups].into_iter().flatten().min()
     }
 

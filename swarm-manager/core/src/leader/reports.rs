@@ -201,7 +201,7 @@ impl Leader {
             }
             Report::Attach(request) => attach::decide(draft, node, request)?,
             Report::Volume(report) if report.fact.is_of_standby() => {
-                crate::volumes::standby::take_report(draft, node, report);
+                volumes::standby::take_report(draft, node, report);
             }
             Report::Volume(report) => volumes::take_report(draft, node, report),
         }

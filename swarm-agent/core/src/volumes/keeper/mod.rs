@@ -150,7 +150,7 @@ impl Keeper {
                 }
             }
             Event::PassRequested(request, pass) => {
-                self.source.request(request, pass, &self.context)
+                self.source.request(request, pass, &self.context);
             }
             Event::BackupRequested(request, group) if group.volumes.is_empty() => {
                 self.command(Command::Copied(request, Ok(Vec::new())));

@@ -11,7 +11,7 @@ use super::{
     plan::{Kind, Step},
 };
 use crate::volumes::{
-    check_no_container,
+    OnDisk, check_no_container,
     keeper::{
         context::Context,
         job::{
@@ -91,14 +91,7 @@ impl Replication {
                 check_no_container(member.name(), &outcome.into_users()?)
                     .map_err(CopyError::Node)?;
             }
-            Step::CheckLocal => {
-                let copy = outcome.into_disk()?.copy;
-                if copy.is_some_and(|copy| copy.has_options) {
-                    let name = member.name();
-                    let text = format!("its volume {name} has driver options or a plugin");
-                    return Err(CopyError::Node(text));
-                }
-            }
+            Step::CheckLocal => check_local(member.name(), &*outcome.into_disk()?)?,
             Step::CheckData => {
                 let disk = outcome.into_disk()?;
                 let data = disk.data(&member.volume().id);
@@ -223,6 +216,14 @@ impl Replication {
             Purpose::Move(_) => {}
         }
     }
+}
+
+fn check_local(name: &str, disk: &OnDisk) -> Result<(), CopyError> {
+    if disk.copy.as_ref().is_some_and(|copy| copy.has_options) {
+        let text = format!("its volume {name} has driver options or a plugin");
+        return Err(CopyError::Node(text));
+    }
+    Ok(())
 }
 
 fn complete_mark(member: &Member) -> Mark {
