@@ -98,4 +98,8 @@ async fn a_probe_that_hangs_is_killed_with_all_it_started() {
     let left = shell_in(&executor, &id, "ps | grep '[s]leep 77' | wc -l").await;
     // One probe may be in progress: its shell, and what that has started.
     assert!(left.trim().parse::<u32>().unwrap() <= 2, "{left}");
+
+    // An executor that is dropped while it starts a probe delays the container's removal by 30 s.
+    executor.stop(&id, None).await.unwrap();
+    executor.delete(&id, false).await.unwrap();
 }
