@@ -205,3 +205,37 @@ fn assignments_that_cannot_be_read_are_put_aside() {
     state.forget().unwrap();
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
+
+/// Whether the agent finds any content in one of the files that it can rebuild.
+fn has_content(state: &StateDir, file: &str) -> bool {
+    match file {
+        "assignments.json" => state.assignments().unwrap().is_some(),
+        "tasks.json" => !state.local_tasks().unwrap().is_empty(),
+        _ => state.root().join(file).exists(),
+    }
+}
+
+#[test]
+fn a_file_that_can_be_rebuilt_may_be_missing_empty_or_cut_short() {
+    for file in ["format.json", "assignments.json", "tasks.json"] {
+        for halves in [None, Some(0), Some(1)] {
+            let dir = tempfile::tempdir().unwrap();
+            write_release(dir.path()).unwrap();
+            let state = StateDir::open(dir.path()).unwrap();
+            assert!(has_content(&state, file), "{file}");
+
+            let path = dir.path().join(file);
+            let whole = fs::read(&path).unwrap();
+            let rest = halves.map(|halves| whole[..whole.len() * halves / 2].to_vec());
+            match &rest {
+                Some(rest) => fs::write(&path, rest).unwrap(),
+                None => fs::remove_file(&path).unwrap(),
+            }
+
+            assert_eq!(state.node().unwrap(), Some(node_state()));
+            assert!(!has_content(&state, file), "{file} {halves:?}");
+            let aside = fs::read(dir.path().join(format!("{file}.unreadable")));
+            assert_eq!(aside.ok(), rest, "{file} {halves:?}");
+        }
+    }
+}
