@@ -8,14 +8,14 @@ use std::{
     fs,
     net::{SocketAddr, TcpListener},
     os::unix::fs::{PermissionsExt as _, symlink},
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context as _, ensure};
 use swarm_testkit::{
     http,
-    lab::{self, Lab, Layer, Start},
+    lab::{self, Lab, Layer, Plan, Start},
     netns::run,
     wait,
     walkthrough::copy_postgres,
@@ -31,6 +31,14 @@ const CHECKS: [(&str, Check); 3] = [
     ("policy.yml", each_tier_reaches_only_the_next),
     ("web.yml", replicas_serve_their_config),
     ("wiki.yml", the_database_stays_with_its_volume),
+];
+
+/// The variables for which the examples have no default.
+const REQUIRED_VARIABLES: [(&str, &str); 4] = [
+    ("BACKUP_NODE", "host1"),
+    ("DB_NODE", "host2"),
+    ("DOMAIN", "example.com"),
+    ("RELEASE", "1"),
 ];
 
 const NGINX: &str = r"#!/bin/sh
@@ -64,18 +72,44 @@ psql -h "$DB_HOST" -p "$DB_PORT" -U "$DB_USER" -d "$DB_NAME" -qtA 2>&1 -c "
 "#;
 
 #[test]
-fn every_example_deploys_unchanged_and_does_what_it_is_for() {
+fn every_example_is_a_valid_stack_file_and_has_a_check() {
     let mut checked = BTreeSet::from(CHECKS.map(|(file, _)| file.to_owned()));
     checked.insert("https.yml".to_owned()); // `stacks::https` has the third-party programs for it
     checked.insert("notes/stack.yml".to_owned()); // `notes` follows its guide
     assert_eq!(stack_files(), checked, "each example needs a check");
 
+    let manager = Plan::from_environment(1).unwrap().manager;
+    let examples = copy_with_password().unwrap();
+    for file in checked {
+        let mut client = Command::new(&manager);
+        client.current_dir(&examples).envs(REQUIRED_VARIABLES);
+        // No such socket can exist, and the command needs none.
+        client.env("DOCKER_HOST", "unix:///dev/null/swarm.sock");
+        let printed = run(client.args(["stack", "config", "--compose-file", &file])).unwrap();
+        assert!(printed.contains("services:"), "{file}: {printed}");
+    }
+}
+
+#[test]
+fn every_example_deploys_unchanged_and_does_what_it_is_for() {
     let swarm = Swarm::up(2).unwrap();
     push_nginx(&swarm.lab).unwrap();
     push_postgres_and_wiki(&swarm.lab).unwrap();
     for (file, check) in CHECKS {
         check(&swarm, file);
     }
+}
+
+/// Copies the examples, and adds the file that the guide to `notes` has its reader make.
+fn copy_with_password() -> anyhow::Result<PathBuf> {
+    let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join("examples");
+    if copy.exists() {
+        fs::remove_dir_all(&copy)?;
+    }
+    run(Command::new("cp").args(["-R", EXAMPLES]).arg(&copy))?;
+
+    fs::write(copy.join("notes/app_password"), "correct-horse")?;
+    Ok(copy)
 }
 
 /// The YAML files below `examples/`, at any depth.

@@ -189,39 +189,68 @@ fn against_the_command(
     differences.collect()
 }
 
-#[test]
-fn what_passes_is_what_policy_check_says_on_every_path() {
-    let world = World::start();
-    let (mut wrong, mut allowed, mut denied, mut timeouts) = (Vec::new(), 0, 0, 0);
-    for from in &world.sources {
+/// The numbers of probes that have passed, and that have not.
+#[derive(Debug, Default)]
+struct Counts {
+    allowed: usize,
+    denied: usize,
+}
+
+/// Sends all probes of these sources, and fails if one has another fate than its verdict.
+fn assert_verdicts<'w>(world: &World, sources: impl Iterator<Item = &'w Party>) -> Counts {
+    let mut wrong = Vec::new();
+    let mut counts = Counts::default();
+    let mut timeouts = 0;
+
+    for from in sources {
         let to_services = world.destinations.iter().map(|to| {
             let mut cells = on_networks(from, to);
-            cells.extend(on_published_ports(&world, from, to));
+            cells.extend(on_published_ports(world, from, to));
             (Some(to), cells)
         });
-        for (to, cells) in to_services.chain([(None, outbound(&world, from))]) {
-            let seen: Vec<_> = cells.iter().zip(observe(&world, from, &cells)).collect();
+        for (to, cells) in to_services.chain([(None, outbound(world, from))]) {
+            let seen: Vec<_> = cells.iter().zip(observe(world, from, &cells)).collect();
             for (cell, passed) in &seen {
-                *(if *passed { &mut allowed } else { &mut denied }) += 1;
+                counts.allowed += usize::from(*passed);
+                counts.denied += usize::from(!*passed);
                 if *passed != cell.way.is_open {
                     wrong.push(format!("{} {cell:?} passes: {passed}", from.name));
                 }
             }
-            wrong.extend(
-                to.iter()
-                    .flat_map(|to| against_the_command(&world, from, to, &seen)),
-            );
+            if let Some(to) = to {
+                wrong.extend(against_the_command(world, from, to, &seen));
+            }
+
             // An allowed probe that does not pass takes a whole timeout.
-            timeouts += usize::from(
-                seen.iter()
-                    .any(|(cell, passed)| cell.way.is_open && !passed),
-            );
+            let has_timed_out = seen
+                .iter()
+                .any(|(cell, passed)| cell.way.is_open && !passed);
+            timeouts += usize::from(has_timed_out);
             assert!(timeouts < 3, "{}", wrong.join("\n"));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(
-        allowed > 1500 && denied > 1500,
-        "{allowed} allowed, {denied} denied"
-    );
+    counts
+}
+
+#[test]
+fn what_passes_is_what_policy_check_says_on_every_path() {
+    let world = World::start();
+    let counts = assert_verdicts(&world, world.sources.iter());
+    assert!(counts.allowed > 1500 && counts.denied > 1500, "{counts:?}");
+}
+
+/// The gate's part of the table.
+#[test]
+fn what_passes_from_a_task_and_from_the_outside_is_what_policy_check_says() {
+    let world = World::start();
+    let names = ["good".to_owned(), world.outside[0].to_string()];
+    let sources = names.iter().map(|name| {
+        let mut all = world.sources.iter();
+        all.find(|source| source.name == *name).unwrap()
+    });
+
+    let counts = assert_verdicts(&world, sources);
+    assert!(counts.allowed > 200 && counts.denied > 200, "{counts:?}");
 }

@@ -76,6 +76,17 @@ fn check(loads: &[Load], phase: &str) {
     assert!(lost.is_empty(), "{}", lost.join("\n"));
 }
 
+/// The gate's part of the next test.
+#[test]
+fn a_slow_server_is_updated_without_a_lost_request() {
+    let swarm = Swarm::up(3).unwrap();
+    let (loads, _) = serve(&swarm);
+    check(&loads, "at rest");
+
+    swarm.run("service update --quiet --force web").unwrap();
+    check(&loads, "update");
+}
+
 #[test]
 fn a_slow_server_is_updated_scaled_and_drained_without_a_lost_request() {
     let swarm = Swarm::up(3).unwrap();
