@@ -78,4 +78,12 @@ impl Browser {
         let id = serde_json::from_str::<Value>(&reply)?["id"].as_u64();
         id.context(reply)
     }
+
+    /// Looks an upload up in the database, and returns the text that the web server has for it.
+    pub fn download(&self, id: u64) -> anyhow::Result<String> {
+        let entry = self.request(&format!("{SITE}{MEDIA}/{id}"), &[])?;
+        let entry: Value = serde_json::from_str(&entry)?;
+        let url = entry["source_url"].as_str().context("no URL")?;
+        self.request(url, &[])
+    }
 }

@@ -10,6 +10,7 @@ pub(crate) mod lost_host;
 mod refusals;
 mod settled;
 mod start_order;
+mod upgraded_site;
 mod versions;
 mod wordpress;
 

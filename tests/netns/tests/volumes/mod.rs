@@ -47,7 +47,7 @@ fn data_dir(swarm: &Swarm, host: usize) -> PathBuf {
 }
 
 /// Waits until the volume has this state on this host.
-fn until_home(swarm: &Swarm, name: &str, host: usize, state: &str) {
+pub(crate) fn until_home(swarm: &Swarm, name: &str, host: usize, state: &str) {
     wait::until(state, 2 * CONVERGE_TIMEOUT, || {
         let volume = api::get(swarm.manager(), &format!("/swarm.v1/volumes/{name}"))?;
         let is_there = volume["Home"] == format!("host{host}") && volume["State"] == state;

@@ -49,10 +49,32 @@ fn sql(client: &Netns, server: Ipv4Addr, statement: &str) -> anyhow::Result<Stri
     netns::run(psql.env("PGCONNECT_TIMEOUT", "2"))
 }
 
+/// The outcomes of a [`Writer`]'s inserts.
+#[derive(Default)]
+struct Inserts {
+    committed: Mutex<BTreeSet<u64>>,
+    errors: Mutex<Vec<String>>,
+    is_over: AtomicBool,
+}
+
+impl Inserts {
+    fn run(&self, client: &Netns, server: Ipv4Addr) {
+        for id in (0..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
+            match sql(client, server, &format!("insert into rows values ({id})")) {
+                Ok(_) => self.committed.lock().unwrap().extend([id]),
+                Err(error) => self.errors.lock().unwrap().push(format!("{error:#}")),
+            }
+        }
+    }
+
+    fn committed(&self) -> BTreeSet<u64> {
+        self.committed.lock().unwrap().clone()
+    }
+}
+
 /// Inserts one row after another, and remembers those that were committed.
 pub(crate) struct Writer {
-    committed: Arc<Mutex<BTreeSet<u64>>>,
-    is_over: Arc<AtomicBool>,
+    inserts: Arc<Inserts>,
     thread: Option<JoinHandle<()>>,
     client: Netns,
     server: Ipv4Addr,
@@ -69,24 +91,15 @@ impl Writer {
             )
         };
         wait::until("the table", 2 * CONVERGE_TIMEOUT, create).unwrap();
-        let committed = Arc::new(Mutex::new(BTreeSet::new()));
-        let is_over = Arc::new(AtomicBool::new(false));
-        let shared = (
-            Arc::clone(&committed),
-            Arc::clone(&is_over),
-            swarm.lab.client(),
-        );
-        let thread = thread::spawn(move || {
-            let (committed, is_over, client) = shared;
-            for id in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                if sql(&client, server, &format!("insert into rows values ({id})")).is_ok() {
-                    committed.lock().unwrap().insert(id);
-                }
-            }
+
+        let inserts = Arc::new(Inserts::default());
+        let thread = thread::spawn({
+            let inserts = Arc::clone(&inserts);
+            let client = client.clone();
+            move || inserts.run(&client, server)
         });
         Self {
-            committed,
-            is_over,
+            inserts,
             thread: Some(thread),
             client,
             server,
@@ -95,30 +108,50 @@ impl Writer {
 
     /// Waits for a further commit, and finds every one so far in the table.
     pub(crate) fn check(&self, after: &str) {
-        let committed = || self.committed.lock().unwrap().clone();
-        let before = committed().len();
-        let writes = || committed().len() > before + 1;
+        let before = self.inserts.committed().len();
+        let writes = || self.inserts.committed().len() > before + 1;
         wait::until_true(after, 2 * CONVERGE_TIMEOUT, writes).unwrap();
-        let expected = committed();
-        let select = || sql(&self.client, self.server, "select id from rows");
+        self.assert_no_row_is_lost(after);
+    }
+
+    /// Finds every committed row in the table.
+    pub(crate) fn assert_no_row_is_lost(&self, after: &str) {
+        let expected = self.inserts.committed();
+        let select = || self.sql("select id from rows");
         let rows = wait::until(after, CONVERGE_TIMEOUT, select).unwrap();
+
         let rows: BTreeSet<u64> = rows.lines().map(|id| id.parse().unwrap()).collect();
         let lost: Vec<_> = expected.difference(&rows).collect();
         assert!(lost.is_empty(), "lost after {after}: {lost:?}");
     }
 
+    /// The errors of the inserts that have failed so far.
+    pub(crate) fn errors(&self) -> Vec<String> {
+        self.inserts.errors.lock().unwrap().clone()
+    }
+
+    /// Runs a statement beside the inserts.
+    pub(crate) fn sql(&self, statement: &str) -> anyhow::Result<String> {
+        sql(&self.client, self.server, statement)
+    }
+
     /// The rows that are committed during `failover` need not outlast it.
     pub(crate) fn losing_rows_of(&self, failover: impl FnOnce()) {
-        let before = self.committed.lock().unwrap().clone();
+        let before = self.inserts.committed();
         failover();
-        *self.committed.lock().unwrap() = before;
+        *self.inserts.committed.lock().unwrap() = before;
+    }
+
+    /// Returns when the last insert has ended.
+    pub(crate) fn stop(&mut self) {
+        self.inserts.is_over.store(true, Ordering::Relaxed);
+        drop(self.thread.take().map(JoinHandle::join));
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
-        drop(self.thread.take().map(JoinHandle::join));
+        self.stop();
     }
 }
 

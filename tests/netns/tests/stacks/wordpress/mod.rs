@@ -4,24 +4,42 @@
 use std::{fs, process::Command};
 
 use anyhow::{Context as _, ensure};
-use serde_json::Value;
 use swarm_testkit::{netns::run, wait};
 use swarm_tests_netns::{
     Swarm, api,
-    wordpress::{self, Browser, MEDIA, SITE, START_TIMEOUT as TIMEOUT},
+    wordpress::{self, Browser, START_TIMEOUT as TIMEOUT},
 };
 
 use super::{FILES, settled};
 
-struct Blog {
-    swarm: Swarm,
+pub(super) struct Blog {
+    pub(super) swarm: Swarm,
     /// The ID and the text of each upload.
     uploads: Vec<(u64, String)>,
 }
 
 impl Blog {
+    /// Deploys the images with the tag `1`, installs WordPress, and uploads a first file.
+    pub(super) fn install(swarm: Swarm) -> anyhow::Result<Self> {
+        wordpress::push_images(&swarm.lab)?;
+        let mut blog = Self {
+            swarm,
+            uploads: Vec::new(),
+        };
+
+        blog.deploy("1");
+        blog.browsers()[0].install()?;
+        blog.check("the installation")?;
+        Ok(blog)
+    }
+
+    /// The ID and the text of the first upload.
+    pub(super) fn first_upload(&self) -> (u64, String) {
+        self.uploads[0].clone()
+    }
+
     /// A browser for each host.
-    fn browsers(&self) -> Vec<Browser> {
+    pub(super) fn browsers(&self) -> Vec<Browser> {
         let (lab, hosts) = (&self.swarm.lab, self.swarm.lab.hosts().iter());
         hosts.map(|it| Browser::new(lab, (it.ip(), 8080))).collect()
     }
@@ -39,7 +57,7 @@ impl Blog {
     }
 
     /// Uploads a further file, and downloads all so far through every host.
-    fn check(&mut self, step: &str) -> anyhow::Result<()> {
+    pub(super) fn check(&mut self, step: &str) -> anyhow::Result<()> {
         let browsers = self.browsers();
         for browser in &browsers {
             wait::until(&format!("the site after {step}"), TIMEOUT, || {
@@ -51,11 +69,8 @@ impl Blog {
         self.uploads.push((id, text));
         for browser in &browsers {
             for (id, text) in &self.uploads {
-                let entry = browser.request(&format!("{SITE}{MEDIA}/{id}"), &[])?;
-                let entry: Value = serde_json::from_str(&entry)?;
-                let url = entry["source_url"].as_str().context("no URL")?;
-                let served = browser.request(url, &[])?;
-                ensure!(served == *text, "after {step}, {url} has {served}");
+                let served = browser.download(*id)?;
+                ensure!(served == *text, "after {step}, upload {id} has {served}");
             }
         }
         Ok(())
@@ -75,14 +90,8 @@ impl Blog {
 
 #[test]
 fn wordpress_serves_its_uploads_through_every_host_after_an_update_and_a_crash_of_each_task() {
-    let mut blog = Blog {
-        swarm: Swarm::up(3).unwrap(),
-        uploads: Vec::new(),
-    };
-    wordpress::push_images(&blog.swarm.lab).unwrap();
-    let first = blog.deploy("1");
-    blog.browsers()[0].install().unwrap();
-    blog.check("the installation").unwrap();
+    let mut blog = Blog::install(Swarm::up(3).unwrap()).unwrap();
+    let first = blog.until_settled();
 
     let updated = blog.deploy("2");
     assert!(updated.iter().all(|it| !first.contains(it)), "{updated:?}");
