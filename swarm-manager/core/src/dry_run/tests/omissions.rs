@@ -5,13 +5,14 @@ use core::{cell::Cell, time::Duration};
 
 use swarm_model::{
     labels::start,
-    requests::{Deployment, DeploymentPlan, NewNetwork, Omission},
-    types::ServiceSpec,
+    requests::{Deployment, DeploymentPlan, NewNetwork, Omission, PlanKind},
+    store::{Object, Store},
+    types::{Network, ServiceSpec},
 };
 
 use super::{JOB, manager, new_image, of, plan_until};
 use crate::{
-    dry_run::{plan::plan_in, plan_deployment, world::World},
+    dry_run::{plan::plan_in, world::World},
     fixtures::{SeededRandom, attach, id, network_spec, port, publish, service_spec},
     testing::Cluster,
     volumes::tests::constrain,
@@ -83,18 +84,28 @@ fn a_plan_whose_timers_do_not_end_says_so() {
 
 #[test]
 fn a_plan_whose_leader_is_refused_by_the_store_says_so() {
-    let mut cluster = Cluster::new(&["n1", "n2"]);
-    cluster.rng = SeededRandom::new(1);
-    cluster.create(service_spec("web", 3)).unwrap();
-    cluster.settle();
+    // The store is damaged: two networks have one name, so the allocator cannot write them.
+    let mut cluster = with_web(3);
+    let twins = ["one", "other"].map(|twin| {
+        Object::Network(Network {
+            id: id(twin),
+            spec: network_spec("twin"),
+            ..Network::default()
+        })
+    });
+    let objects = cluster.store.objects().chain(twins).collect();
+    cluster.store = Store::from((cluster.store.index(), objects));
 
-    // With the same seed, new tasks get the identifiers of those that exist.
-    let mut rng = SeededRandom::new(1);
-    let deployment = of([service_spec("web", 6)]);
-    let manager = manager(&cluster, &|| false);
-    let plan = plan_deployment(&cluster.store, &deployment, manager, &mut rng);
+    // A new network makes the leader look at all of them.
+    let mut deployment = of([updated_web(6)]);
+    deployment.networks.push(NewNetwork {
+        id: id("back"),
+        spec: network_spec("back"),
+    });
+    let mut plan = plan_until(&cluster, &deployment, &|| false);
 
-    assert_counted(&plan, Omission::Refused, [0, 3, 0]);
+    plan.steps.retain(|step| step.kind == PlanKind::Service);
+    assert_counted(&plan, Omission::Refused, [3, 3, 0]);
 }
 
 #[test]
