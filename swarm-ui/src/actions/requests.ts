@@ -83,15 +83,9 @@ export async function setLabels(id: string, shown: Labels, labels: Labels): Prom
   invalidate("/nodes", "/tasks");
 }
 
-/** Posts to a route that older managers lack. */
-async function postPlanned<T>(path: string, body: unknown): Promise<T> {
-  try {
-    return await post<T>(path, body, PLAN_TIMEOUT_MS);
-  } catch (failure) {
-    const { status, message } = ApiError.from(failure);
-    if (status !== 404 && status !== 501) throw failure;
-    throw new ApiError(status, `${message}\nA manager is too old for this. Upgrade it, or use the command line.`);
-  }
+/** Posts to a route that waits for the leader's plan. */
+function postPlanned<T>(path: string, body: unknown): Promise<T> {
+  return post<T>(path, body, PLAN_TIMEOUT_MS);
 }
 
 export async function planService(spec: ServiceSpec): Promise<PlanReply> {
