@@ -8,7 +8,10 @@ use swarm_model::{
     floor,
     id::{NodeId, ServiceId, TaskId},
     requests::REJOIN_GRACE,
-    types::{Availability, FeatureLevel, Node, NodeDescription, NodeState, Role, TaskState},
+    types::{
+        Availability, BindMount, FeatureLevel, Mount, MountKind, Node, NodeDescription, NodeState,
+        Role, ServiceSpec, TaskState,
+    },
 };
 
 use crate::{
@@ -27,7 +30,7 @@ const REFUSAL: &str = "n2 runs 0.5.0: upgrade it to 0.6.0 first, or stop the who
 fn upgraded_swarm() -> (Cluster, ServiceId, TaskId) {
     let mut cluster = Cluster::new(&["n1", "n2"]);
     cluster.edit_node("n1", |node| node.spec.availability = Availability::Pause);
-    let database = cluster.create(service_spec("db", 1)).unwrap();
+    let database = cluster.create(database_spec()).unwrap();
     cluster.run();
     cluster.edit_node("n1", |node| node.spec.availability = Availability::Active);
     cluster.edit_node("n2", |node| node.description = Some(old_agent("n2")));
@@ -37,6 +40,21 @@ fn upgraded_swarm() -> (Cluster, ServiceId, TaskId) {
     elect(&mut cluster, Some(last_contact));
     let task = cluster.running(&database)[0].id.clone();
     (cluster, database, task)
+}
+
+/// A service whose tasks must not run beside each other. A bind mount ties it to no node.
+fn database_spec() -> ServiceSpec {
+    let directory = BindMount {
+        source: "/srv".into(),
+        ..BindMount::default()
+    };
+    let mut spec = service_spec("db", 1);
+    spec.task.container.mounts.push(Mount {
+        target: "/data".into(),
+        read_only: false,
+        kind: MountKind::Bind(directory),
+    });
+    spec
 }
 
 fn elect(cluster: &mut Cluster, predecessor: Option<Duration>) {
@@ -166,7 +184,7 @@ fn an_agent_that_refuses_the_older_data_path_keeps_the_tasks_of_its_node() {
 }
 
 #[test]
-fn neither_an_update_nor_a_drain_starts_a_task_beside_that_of_a_refused_node() {
+fn neither_an_update_nor_a_drain_starts_a_database_beside_that_of_a_refused_node() {
     let changes: [fn(&mut Cluster, &ServiceId); 2] = [
         |cluster, database| cluster.update(database, |spec| spec.task.force_update += 1),
         |cluster, _database| {
