@@ -46,17 +46,26 @@ impl StoppedSwarm {
     fn deploy(&self) {
         let swarm = &self.swarm;
         swarm.run("network create --driver=overlay app").unwrap();
-        let publish = format!("--publish={PUBLISHED}:80");
-        let flags = ["--detach", "--network=app", "--restart-delay=0s", &publish];
-        swarm.create("web", REPLICAS, &flags).unwrap();
+        let image = swarm.lab.web_image();
+        let create = |flags: &str| {
+            let line = format!("service create --detach --restart-delay=0s {flags} {image}");
+            swarm.run(&line).unwrap();
+        };
 
-        let mut flags = "--detach --restart-delay=0s --mount=src=data,dst=/data".to_owned();
+        let mut flags = format!("--name=db --constraint=node.hostname==host{WORKER}");
+        flags.push_str(" --mount=src=data,dst=/data");
         if self.has_secrets {
             self.create_secret("key");
             flags.push_str(" --secret=key");
         }
-        let database = swarm.start("db", WORKER, &flags).unwrap();
+        create(&flags);
+        let database = swarm.until_tasks(1).unwrap().remove(0);
         fs::write(format!("/proc/{}/root/data/rows", database.pid), "1").unwrap();
+
+        create(&format!(
+            "--name=web --replicas={REPLICAS} --network=app --publish={PUBLISHED}:80"
+        ));
+        swarm.until_tasks(REPLICAS + 1).unwrap();
     }
 
     pub(super) fn create_secret(&self, name: &str) {
