@@ -207,6 +207,7 @@ impl Witness {
         }
         Ok(RaftMessage {
             body: b"\x67Success".to_vec(), // in CBOR
+            feature_level: CURRENT.0,
             ..RaftMessage::default()
         })
     }
