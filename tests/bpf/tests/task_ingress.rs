@@ -258,7 +258,10 @@ fn a_vip_leads_to_the_backend_of_the_hash() {
             &near.to(TWO).delivered(),
         );
         let far = ip(ONE, VIP, body(sport_for(1, body)));
-        let encapsulated = far.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
+        let encapsulated = match name {
+            "tcp" => far.to(FAR).offered(VNI, NODE_A, NODE_B, 7),
+            _ => far.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR),
+        };
         bench.sends(name, &far.sent(), Verdict::VipRemote, &encapsulated);
     }
     let packet = ip(ONE, VIP_EMPTY, Body::Icmp(8, 1)).sent();
@@ -332,7 +335,7 @@ fn a_flow_keeps_its_backend_until_a_new_connection_re_uses_its_port() {
         "re-uses the port",
         &packet(SYN).sent(),
         Verdict::VipRemote,
-        &far(SYN),
+        &packet(SYN).to(FAR).offered(VNI, NODE_A, NODE_B, 7),
     );
     bench.sends(
         "goes on",

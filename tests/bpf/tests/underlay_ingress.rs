@@ -267,7 +267,11 @@ fn a_published_port_leads_to_the_backend_of_the_hash() {
         let expected = with_target(near.to(TWO_INGRESS)).routed().delivered();
         bench.sends(name, &near.sent(), Verdict::PublishedLocal, &expected);
         let far = to_published(1, body);
-        let encapsulated = far.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
+        let backend = u32::from_ne_bytes(FAR_INGRESS);
+        let encapsulated = match name {
+            "tcp" => far.offered(INGRESS_FORWARD_VNI, NODE_A, NODE_B, backend),
+            _ => far.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS),
+        };
         bench.sends(name, &far.sent(), Verdict::PublishedForward, &encapsulated);
     }
     let near = to_published(0, |sport| Body::Udp(sport, PUBLISHED));

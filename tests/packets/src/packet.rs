@@ -199,6 +199,20 @@ impl Ip {
         vxlan(from, to, (sport, 4789), vni, &inner)
     }
 
+    /// The same for a SYN that a node offers to the backend of a service. See [`mac::Handoff`] for
+    /// the subject.
+    pub fn offered(&self, vni: u32, from: [u8; 4], to: [u8; 4], subject: u32) -> Vec<u8> {
+        let offer = mac::Handoff {
+            step: mac::HandoffStep::Offer,
+            hops: 0,
+            dsr: 0,
+            subject,
+        };
+        let inner = ethernet(offer.mac(), mac::of(self.src), 0x0800, &self.bytes());
+        let sport = u16::from_be(outer_sport_be(self.tuple().hash()));
+        vxlan(from, to, (sport, 4789), vni, &inner)
+    }
+
     /// What a node puts into a datagram to another node.
     pub fn in_vxlan(&self, vni: u32) -> Vec<u8> {
         [&vxlan_header(vni)[..], &self.sent()].concat()

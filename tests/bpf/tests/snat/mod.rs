@@ -129,7 +129,7 @@ fn a_published_port_of_its_own_node_leads_a_task_to_a_backend() {
             translated.to(TWO_INGRESS).delivered()
         } else {
             let far = translated.to(FAR_INGRESS);
-            far.encapsulated(INGRESS_VNI, NODE_A, NODE_B, FAR_INGRESS)
+            far.offered(INGRESS_VNI, NODE_A, NODE_B, 9)
         };
         seen.insert(expected.len());
         bench.sends("there", &packet.sent(), Verdict::OwnNode, &expected);
