@@ -1,4 +1,4 @@
-# Packs the tree that `cargo xtask dist` has staged; it defines `version` and `tree`.
+# Packs the tree that `cargo xtask dist` has staged; it defines `version`, `tree` and `check_floor`.
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
@@ -12,9 +12,9 @@ License: (Apache-2.0 OR MIT) AND Apache-2.0 AND BSD-2-Clause AND BSD-3-Clause AN
 Requires: (containerd >= 1.6 or containerd.io >= 1.6)
 Requires: (runc or containerd.io)
 Requires: ca-certificates
+Requires(pre): coreutils, sed
 Requires(post): systemd, coreutils, grep
 Requires(preun): systemd, coreutils
-Requires(postun): coreutils, grep
 Recommends: /usr/bin/ps, /usr/bin/xz, /usr/bin/zstd
 Suggests: git-core, restic >= 0.17
 
@@ -25,6 +25,8 @@ Engine API. swarm-manager is the command line and the Raft manager.
 %install
 mkdir -p '%{buildroot}'
 cp -a '%{tree}/.' '%{buildroot}'
+
+%pre -f %{check_floor}
 
 %post
 /usr/libexec/swarm/host-setup installed

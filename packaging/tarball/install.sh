@@ -22,6 +22,7 @@ install_files() {
     for tool in containerd runc systemd-sysusers; do
         command -v "$tool" >/dev/null || fail "$tool is not installed: install it first"
     done
+    ./check-floor || exit 1
     umask 022
     # The files of the web page have other names in each release.
     rm -rf /usr/share/swarm

@@ -163,6 +163,15 @@ impl Root {
 
     /// The same for any `.deb` or `.rpm`, also an older one.
     pub(crate) fn install_file(&self, package: &Path) {
+        run(&mut self.installation(package));
+    }
+
+    /// Installs the package, which may refuse.
+    pub(crate) fn try_install(&self) -> Output {
+        self.installation(&self.format.file()).output().unwrap()
+    }
+
+    fn installation(&self, package: &Path) -> Command {
         let mut tool = self.tool();
         match self.format {
             // Slim images configure dpkg to leave out documentation.
@@ -172,7 +181,7 @@ impl Root {
                 .arg(package),
             Format::Tarball => &mut tool,
         };
-        run(&mut tool);
+        tool
     }
 
     pub(crate) fn remove(&self, variables: &[(&str, &str)]) -> Output {

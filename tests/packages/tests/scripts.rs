@@ -128,6 +128,34 @@ fn nothing_is_started_where_the_policy_forbids_it() {
 }
 
 #[test]
+fn no_format_installs_over_a_running_node_below_the_floor() {
+    const AGENT: &str = "usr/bin/swarm-agent";
+    const PINS: &str = "mnt/bpf/v0123abcd";
+    for format in [Format::Deb, Format::Rpm, Format::Tarball] {
+        let root = Root::with_systemd(format);
+        root.install();
+        root.write(OPTIONS, "SWARM_BPFFS=\"/mnt/bpf\"\n");
+        fs::create_dir_all(root.path(PINS)).unwrap();
+
+        root.script(AGENT, "echo swarm-agent 0.6.0");
+        root.install();
+        root.script(AGENT, "echo swarm-agent 0.5.0");
+        root.calls();
+
+        let refused = root.try_install();
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success(), "{format:?}");
+        assert!(said.contains("runs 0.5.0: upgrade it to 0.6.0"), "{said}");
+        assert!(root.read(AGENT).contains("0.5.0"));
+        assert_eq!(root.calls(), [""; 0], "{format:?}");
+
+        // A stopped node has no pins, and neither has a host outside a swarm.
+        fs::remove_dir(root.path(PINS)).unwrap();
+        root.install();
+    }
+}
+
+#[test]
 fn the_package_replaces_the_tarball_of_0_2_0_and_keeps_its_options() {
     let root = Root::with_systemd(Format::Deb);
     let unit = "etc/systemd/system/swarm-agent.service";

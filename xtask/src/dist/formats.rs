@@ -11,6 +11,11 @@ use anyhow::Context as _;
 use super::{Compression, Stage, VERSION, copy, debian_arch, normalise_modes, tar, tree, write};
 use crate::{process, workspace};
 
+/// The script that every format runs before it changes a file.
+fn check_floor() -> PathBuf {
+    workspace::root().join("packaging/check-floor")
+}
+
 pub(super) fn deb(stage: &Stage) -> anyhow::Result<PathBuf> {
     deb_for(stage, debian_arch()?)
 }
@@ -35,6 +40,10 @@ pub(super) fn deb_for(stage: &Stage, architecture: &str) -> anyhow::Result<PathB
         .replace("@SIZE@", size.split('\t').next().unwrap_or_default())
         .replace("@GLIBC@", &needed_glibc(&stage.tree)?);
     write(&metadata.join("control"), &control)?;
+    // No file of the package is there yet when `preinst` runs.
+    let preinst = fs::read_to_string(metadata.join("preinst"))?
+        .replace(": @CHECK_FLOOR@", &fs::read_to_string(check_floor())?);
+    write(&metadata.join("preinst"), &preinst)?;
     normalise_modes(&metadata)?;
     let package = stage
         .out
@@ -78,6 +87,7 @@ pub(super) fn rpm(stage: &Stage) -> anyhow::Result<PathBuf> {
     for definition in [
         format!("version {VERSION}"),
         format!("tree {}", stage.tree.display()),
+        format!("check_floor {}", check_floor().display()),
         format!("_topdir {}", stage.scratch.join("rpm").display()),
         format!("_dbpath {}", stage.scratch.join("rpm/db").display()),
         format!("_rpmdir {}", stage.out.display()),
@@ -97,7 +107,9 @@ pub(super) fn tarball(stage: &Stage) -> anyhow::Result<PathBuf> {
         &workspace::root().join("packaging/tarball/install.sh"),
         &root,
     )?;
+    copy(&check_floor(), &root)?;
     normalise_modes(&root.join("install.sh"))?;
+    normalise_modes(&root.join("check-floor"))?;
     let tarball = stage.out.join(format!("{name}.tar.gz"));
     let gzip = match stage.compression {
         Compression::Fast => "gzip -1",
