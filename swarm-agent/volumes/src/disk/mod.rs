@@ -522,6 +522,7 @@ mod tests {
             .unwrap();
         let copy = LocalCopy {
             stamp: Some(stamp),
+            labels: labels.clone(),
             ..LocalCopy::default()
         };
         let installed = OnDisk {
