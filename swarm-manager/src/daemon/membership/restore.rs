@@ -1,14 +1,8 @@
 //! Makes a cluster from a backup. This manager is a new node and the only member, as after
 //! `swarm init --force-new-cluster`.
 
-use std::{
-    io::{self, BufRead, Read},
-    path::Path,
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
-use futures::StreamExt as _;
 use swarm_manager_core::control::{self, NewNode};
 use swarm_manager_replica::new_raft_id;
 use swarm_model::{
@@ -22,7 +16,9 @@ use swarm_proto::{
     client::{NodeCertificate, RestoreRequest},
     tls::Credentials,
 };
-use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
+use tokio::task::spawn_blocking;
+use tokio_stream::StreamExt as _;
+use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::{
     backup::{Chunks, file},
@@ -143,11 +139,10 @@ fn store_state(
 
 /// Reads and authenticates a whole backup.
 async fn receive(chunks: Chunks, key: SecretKey) -> Result<Store, ControlError> {
-    let input = ChunkReader {
-        chunks,
-        chunk: io::Cursor::default(),
-        runtime: Handle::current(),
-    };
+    let in_time = chunks.timeout(CHUNK_TIMEOUT);
+    let buffers = in_time.map(|chunk| io::Result::Ok(io::Cursor::new(chunk??)));
+    let input = SyncIoBridge::new(StreamReader::new(Box::pin(buffers)));
+
     let read = spawn_blocking(move || file::read(input, &key)).await;
     read.map_err(refused)?
         .map_err(|error| invalid(&error.to_string()))
@@ -155,35 +150,4 @@ async fn receive(chunks: Chunks, key: SecretKey) -> Result<Store, ControlError> 
 
 fn invalid(text: &str) -> ControlError {
     ControlError::new(Code::InvalidArgument, text)
-}
-
-/// Reads chunks on a thread that may block.
-struct ChunkReader {
-    chunks: Chunks,
-    chunk: io::Cursor<Vec<u8>>,
-    runtime: Handle,
-}
-
-impl BufRead for ChunkReader {
-    fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        while self.chunk.fill_buf()?.is_empty() {
-            let next = async { timeout(CHUNK_TIMEOUT, self.chunks.next()).await };
-            match self.runtime.block_on(next)? {
-                Some(chunk) => self.chunk = io::Cursor::new(chunk?),
-                None => break,
-            }
-        }
-        self.chunk.fill_buf()
-    }
-
-    fn consume(&mut self, amount: usize) {
-        self.chunk.consume(amount);
-    }
-}
-
-impl Read for ChunkReader {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.fill_buf()?;
-        self.chunk.read(bytes)
-    }
 }
