@@ -5,6 +5,7 @@ use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use swarm_model::{
     agent_call::VolumePass,
     error::{Code, ControlError},
+    floor,
     id::{NodeId, Random, TaskId},
     labels::{
         self,
@@ -239,6 +240,13 @@ fn begin_move(
     if !group.is_reachable(draft) {
         return Err(format!("{home} is down"));
     }
+    if let Some(refused) = draft
+        .node(&volume.node)
+        .filter(|node| floor::is_refused(node))
+    {
+        return Err(refused.status.message.clone());
+    }
+
     let mut placements = Placements::default();
     for task in store.tasks_of_node(&target.id) {
         placements.account(task);

@@ -7,7 +7,7 @@ use swarm_model::{
     error::{Code, ControlError},
     floor,
     id::{NodeId, ServiceId, TaskId},
-    requests::REJOIN_GRACE,
+    requests::{REJOIN_GRACE, VolumeChange},
     types::{
         Availability, BindMount, FeatureLevel, Mount, MountKind, Node, NodeDescription, NodeState,
         Role, ServiceSpec, TaskState,
@@ -19,6 +19,7 @@ use crate::{
     fixtures::{id, node, service_spec},
     leader::Leader,
     testing::{Cluster, new_node},
+    volumes::tests::{World, database},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -249,4 +250,18 @@ fn an_old_copy_of_a_node_does_not_disturb_its_session() {
 
     keep_asking(&mut cluster, 10);
     assert_eq!(cluster.commits, commits);
+}
+
+#[test]
+fn a_move_from_a_refused_node_is_refused_with_the_upgrade_step() {
+    let (mut world, _database) = World::with(database("db", "keep"));
+    let cluster = &mut world.cluster;
+    cluster.silent.push(id("n2"));
+    let last_contact = cluster.uptime;
+    elect(cluster, Some(last_contact));
+    keep_asking(cluster, 5);
+
+    let refusal = world.change(&VolumeChange::Move("n1".into())).unwrap_err();
+    assert!(refusal.message.contains(REFUSAL), "{refusal}");
+    assert_eq!(world.volume().moving, None);
 }
