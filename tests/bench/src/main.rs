@@ -32,7 +32,7 @@ use crate::{
     },
     services::{
         backup, conntrack, convergence, dry_run, import, lookup, lost_host, no_loss, plan,
-        secret_env, update_gap, volume_move, wake,
+        secret_env, update_gap, volume_baseline, volume_move, wake,
     },
 };
 
@@ -260,10 +260,20 @@ fn against_binaries(
         let rows = scale::compare(managers, &options.nodes, heartbeat, options.rounds)?;
         return Ok(report("scale-against", &rows));
     }
-    let is_overlay = matches!(options.name, Name::Overlay);
-    anyhow::ensure!(is_overlay, "only overlay and scale take --baseline-agent");
+
     let ours = (options.agent.clone(), options.manager.clone());
-    let rows = baseline::measure(&[ours, (agent.into(), manager.into())], options.rounds)?;
+    let builds = [ours, (agent.into(), manager.into())];
+    if matches!(options.name, Name::Volume) {
+        let rows = volume_baseline::compare(&builds, options.rounds)?;
+        return Ok(report("volume-against", &rows));
+    }
+
+    let is_overlay = matches!(options.name, Name::Overlay);
+    anyhow::ensure!(
+        is_overlay,
+        "only overlay, scale and volume take --baseline-agent"
+    );
+    let rows = baseline::measure(&builds, options.rounds)?;
     Ok(report("overlay-against", &rows))
 }
 

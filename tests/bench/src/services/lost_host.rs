@@ -23,6 +23,8 @@ use super::{
 };
 use crate::table::Row;
 
+/// The name of a row that `volume --against` has too.
+pub(super) const FREEZE: &str = "freeze for 1 GiB";
 /// The size of the volume on XFS in GiB, for a disk without room for three times 20.
 const XFS_GIB: &str = "SWARM_BENCH_XFS_GIB";
 /// The cycles of a standby copy before its promotion.
@@ -58,7 +60,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     Ok(vec![
         row("address, with a quorum", "s", &with, 3.0),
         row("address, without one", "s", &without, 6.0),
-        row("freeze for 1 GiB", "s", &freezes, 1.5),
+        row(FREEZE, "s", &freezes, 1.5),
         row("freeze on XFS", "s", &on_xfs, 0.5),
         row("from adopt to the task", "s", &promotions, 3.0),
         row("growth in a cycle", "MiB", &growths, 64.0),
@@ -104,7 +106,11 @@ fn mount_xfs(lab: &Lab, directory: &Path) -> anyhow::Result<()> {
 }
 
 /// The freezes of cycles from host 2, and the largest growth of a process.
-fn cycles(swarm: &Swarm, gibibytes: usize, rounds: u32) -> anyhow::Result<(Vec<f64>, f64)> {
+pub(super) fn cycles(
+    swarm: &Swarm,
+    gibibytes: usize,
+    rounds: u32,
+) -> anyhow::Result<(Vec<f64>, f64)> {
     println!("a volume of {gibibytes} GiB");
     let create = "service create -q --name=db --mount=src=db,dst=/data --label=swarm.volume.policy=keep --constraint=node.role==worker";
     let (image, mut words) = (swarm.lab.web_image(), create.split(' ').collect::<Vec<_>>());

@@ -13,5 +13,6 @@ pub(crate) mod no_loss;
 pub(crate) mod plan;
 pub(crate) mod secret_env;
 pub(crate) mod update_gap;
+pub(crate) mod volume_baseline;
 pub(crate) mod volume_move;
 pub(crate) mod wake;

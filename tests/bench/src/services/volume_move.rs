@@ -23,6 +23,8 @@ use swarm_tests_netns::{PUBLISHED, Swarm, api};
 use super::downtime::downtime;
 use crate::table::{Median, Peer, Row, Wanted};
 
+/// The name of a row that `volume --against` has too.
+pub(super) const DOWNTIME: &str = "down for 1 GiB, 1 % changing";
 const MIB: usize = 1 << 20;
 const PAGE_BYTES: usize = 8192;
 /// Beyond the application's own stop and start, which take no time here.
@@ -40,22 +42,18 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         1,
     )?;
     let server = SocketAddr::from((swarm.manager().ip(), PUBLISHED));
-    create(&swarm, "changing", &format!("--publish={PUBLISHED}:80"))?;
-    write_file(&data(&swarm, "changing", 2).join("table"), 1024)?;
+    create_changing(&swarm)?;
     let (mut updates, mut moves, mut growths) = (Vec::new(), Vec::new(), Vec::new());
     for (round, (from, to)) in (1..=rounds).zip([(2, 3), (3, 2)].into_iter().cycle()) {
         println!("round {round} of {rounds}");
         let update = || swarm.run("service update --force changing");
         updates.push(downtime(&swarm.lab, server, update)?);
-        let table = data(&swarm, "changing", from).join("table");
-        let change = || swarm.run(&format!("volume move changing host{to}"));
-        let moved = || while_changing(&swarm, &table, || downtime(&swarm.lab, server, change));
-        let (down, grown) = growth(&swarm, moved)?;
+        let (down, grown) = growth(&swarm, || move_changing(&swarm, from, to))?;
         moves.push(down);
         growths.push(grown);
         println!("  down for {down:.2} s, grown by {grown:.1} MiB");
     }
-    let mut down = row("down for 1 GiB, 1 % changing", "s", &moves, TARGET_S);
+    let mut down = row(DOWNTIME, "s", &moves, TARGET_S);
     down.peers.push(Peer {
         name: "update in place",
         value: Median::of(&updates),
@@ -86,6 +84,20 @@ pub(super) fn row(name: &'static str, unit: &'static str, samples: &[f64], targe
         ours: Median::of(samples),
         peers: vec![target],
     }
+}
+
+/// Creates the published service `changing` on host2, with a file of 1 GiB in its volume.
+pub(super) fn create_changing(swarm: &Swarm) -> anyhow::Result<()> {
+    create(swarm, "changing", &format!("--publish={PUBLISHED}:80"))?;
+    write_file(&data(swarm, "changing", 2).join("table"), 1024)
+}
+
+/// Moves that volume while its file changes, and returns the seconds without service.
+pub(super) fn move_changing(swarm: &Swarm, from: usize, to: usize) -> anyhow::Result<f64> {
+    let server = SocketAddr::from((swarm.manager().ip(), PUBLISHED));
+    let table = data(swarm, "changing", from).join("table");
+    let change = || swarm.run(&format!("volume move changing host{to}"));
+    while_changing(swarm, &table, || downtime(&swarm.lab, server, change))
 }
 
 /// A service on host2 with a volume of its name.

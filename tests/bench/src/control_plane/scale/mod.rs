@@ -17,7 +17,6 @@ use std::{
 
 use anyhow::Context as _;
 use swarm_model::{
-    error::Code,
     limits::MAX_REPLICAS,
     requests::ClusterChange,
     types::{EndpointSpec, PortConfig, Role, ServiceMode, ServiceSpec},
@@ -172,9 +171,7 @@ impl Swarm<'_> {
             "ms/s",
             each(rest.ms_per_second),
         );
-        if let Some(time) = self.status().await? {
-            add(figures::STATUS, "ms", ms(time));
-        }
+        add(figures::STATUS, "ms", ms(self.status().await?));
         let times = self.change_endpoints().await?;
         add(
             "endpoint change, p50",
@@ -267,22 +264,18 @@ impl Swarm<'_> {
         })
     }
 
-    /// The median time in which a follower gets the reply to `swarm-manager status`. A baseline
-    /// before 0.5.0 lacks that call.
-    async fn status(&self) -> anyhow::Result<Option<Duration>> {
+    /// The median time in which a follower gets the reply to `swarm-manager status`.
+    async fn status(&self) -> anyhow::Result<Duration> {
         let mut times = Vec::new();
         let all = &self.managers.all;
         let follower = &all[(self.managers.leader().await? + 1) % all.len()];
         for _ in 0..5 {
             let began = Instant::now();
-            match follower.agents().findings().await {
-                Err(older) if older.code == Code::Unimplemented => return Ok(None),
-                reply => drop(reply?),
-            }
+            follower.agents().findings().await?;
             times.push(began.elapsed());
         }
         times.sort();
-        Ok(Some(times[times.len() / 2]))
+        Ok(times[times.len() / 2])
     }
 
     /// Changes endpoints that all nodes know, one after the other. Returns the times until the last
