@@ -22,7 +22,7 @@ const PASS_MS: (u64, u64) = (20, 400);
 /// While faults happen, so many passes of a thousand break off, and as many are stalled.
 const TROUBLE: u64 = 60;
 const STALL_MS: (u64, u64) = (500, 5000);
-/// So many of a thousand passes of a cycle that break off have met a full disk.
+/// Chance, in thousandths, that a broken pass of a cycle has met a full disk.
 const FULL_DISK: u64 = 330;
 /// The time between two looks at the source's reply.
 const REPLY_POLL: Duration = Duration::from_millis(50);

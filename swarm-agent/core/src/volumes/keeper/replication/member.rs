@@ -15,7 +15,7 @@ use crate::volumes::{
     standby::{Slot, SlotState},
 };
 
-/// What a later pass into the same destination can build on.
+/// The state of a destination on which a later pass can build.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::volumes::keeper) struct Baseline {
     /// The last pass, if the destination is as that has left it, and synced. Otherwise 0.
