@@ -288,7 +288,6 @@ export interface Problems {
   /** The start of the last complete off-site backup. Empty before the first, and missing while they are off. */
   LastBackup?: string;
   Problems: Problem[];
-  Warning: string | null;
 }
 
 export interface Usage {

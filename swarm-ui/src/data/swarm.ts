@@ -60,8 +60,7 @@ export function useHealth(): (service: Service) => State {
   const { data, error } = useProblems();
   return (service) => {
     const own = data?.HasQuorum && !error ? data.Problems.filter((it) => it.ID === service.ID) : undefined;
-    // An incomplete list does not show that a service has no problem.
-    return health(service, data?.Warning && own?.length === 0 ? undefined : own);
+    return health(service, own);
   };
 }
 

@@ -92,8 +92,6 @@ pub struct Findings {
     pub counts: Option<SwarmCounts>,
     /// Errors first.
     pub problems: Vec<Problem>,
-    /// The reason for which the list is incomplete, or empty.
-    pub warning: String,
     /// The ingress addresses. Empty without a quorum.
     pub holders: Vec<AddressHolder>,
     /// The start of the last complete off-site backup, or zero before the first. `None` while

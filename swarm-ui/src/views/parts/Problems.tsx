@@ -91,13 +91,7 @@ export function ProblemsCard(): JSX.Element {
   return (
     <Card title="Problems" note={problems.length || undefined} flush>
       <Await loaded={loaded} what="the problems">
-        {({ Warning }) => (
-          <>
-            {Warning && <p class="card-note">{sentence(Warning)}</p>}
-            {problems.length > 0 && <List problems={problems} />}
-            {problems.length === 0 && !Warning && <AllClear isStale={Boolean(loaded.error)} />}
-          </>
-        )}
+        {() => (problems.length > 0 ? <List problems={problems} /> : <AllClear isStale={Boolean(loaded.error)} />)}
       </Await>
     </Card>
   );

@@ -29,7 +29,7 @@ pub struct Status {
     pub last_backup: Option<String>,
     /// Errors first.
     pub problems: Vec<Problem>,
-    /// The reason for which the list is incomplete.
+    /// Always `null`. The field is part of the documented API.
     pub warning: Option<String>,
 }
 
@@ -94,7 +94,7 @@ impl Status {
                 }
             }),
             problems: found.problems.into_iter().map(problem).collect(),
-            warning: Some(found.warning).filter(|it| !it.is_empty()),
+            warning: None,
         }
     }
 }
@@ -110,7 +110,7 @@ pub struct Problems {
     pub last_backup: Option<String>,
     /// Errors first.
     pub problems: Vec<Problem>,
-    /// The reason for which the list is incomplete.
+    /// Always `null`. The field is part of the documented API.
     pub warning: Option<String>,
 }
 

@@ -61,7 +61,7 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
     while screen.next().await {
         let text = match app.client.get::<Status>(STATUS_PATH, &[]).await {
             Ok(status) => {
-                is_well = status.problems.is_empty() && status.warning.is_none();
+                is_well = status.problems.is_empty();
                 printed(&status, format, app.now())?
             }
             // A watch outlasts a restart of the agent.

@@ -33,9 +33,7 @@ pub(super) fn text(status: &Status, now: Timestamp) -> String {
         lines.extend(problem(same));
     }
     lines.push(String::new());
-    lines.extend(status.warning.iter().map(|it| format!("WARNING: {it}")));
     lines.push(match problems.len() {
-        0 if status.warning.is_some() => "No problem is known.".to_owned(),
         0 => "No problems.".to_owned(),
         count @ ..=LISTED => format!("{}.", plural(count as u64, "problem")),
         count => format!("{count} problems. `--format json` lists all."),

@@ -106,7 +106,6 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
             let records = crate::volumes::backups::records(store.cluster());
             records.and_then(|it| it.last_success).unwrap_or_default()
         }),
-        ..Findings::default()
     }
 }
 
