@@ -1,4 +1,4 @@
-//! The warnings about labels that no reply of the server has.
+//! Labels on the command line: their edits, and the warnings that no reply of the server has.
 
 use swarm_api::swarm::service::Service;
 use swarm_api::swarm::service_spec::ServiceSpec;
@@ -8,7 +8,23 @@ use swarm_model::labels::{policy, review};
 use swarm_model::types::{Annotations, Labels};
 
 use crate::app::App;
-use crate::error::Outcome;
+use crate::error::{CliError, Outcome};
+use crate::flags::Matches;
+use crate::values::pairs;
+
+/// Applies `--label-rm`, and then `--label-add`. `kind` names the object in the error.
+pub(crate) fn edit(labels: &mut Labels, matches: &Matches, kind: &str) -> Outcome {
+    for key in matches.list("label-rm") {
+        if labels.remove(key).is_none() {
+            return Err(CliError::refused(format!(
+                "key {key} doesn't exist in {kind}'s labels"
+            )));
+        }
+    }
+
+    labels.extend(pairs(matches.list("label-add")));
+    Ok(())
+}
 
 /// For nodes and volumes, whose replies have no member for warnings.
 pub(crate) fn warn(app: &mut App, kind: Kind, labels: &Labels) -> Outcome {
@@ -68,4 +84,22 @@ pub(crate) fn lost(old: &ServiceSpec, new: &ServiceSpec) -> impl Iterator<Item =
     let lost =
         (old.labels.iter()).filter(move |it| protects(it.0) && !new.labels.contains_key(it.0));
     lost.map(|(label, value)| format!("{label}={value}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::{self, flag, parse};
+
+    #[test]
+    fn a_label_that_is_removed_and_added_has_the_new_value() {
+        let known = ["label-add", "label-rm"].map(|name| flag(name, flags::Kind::List, ""));
+        let words = ["--label-add=disk=ssd", "--label-rm=disk"].map(String::from);
+        let matches = parse(&known, &words, true).unwrap();
+        let mut labels = Labels::from([("disk".into(), "hdd".into())]);
+
+        edit(&mut labels, &matches, "node").unwrap();
+
+        assert_eq!(labels, Labels::from([("disk".into(), "ssd".into())]));
+    }
 }

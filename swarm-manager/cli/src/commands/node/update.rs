@@ -63,15 +63,7 @@ fn merge(spec: &mut NodeSpec, matches: &Matches) -> Result<(), CliError> {
             value.clone_into(field);
         }
     }
-    spec.labels.extend(pairs(matches.list("label-add")));
-    for key in matches.list("label-rm") {
-        if spec.labels.remove(key).is_none() {
-            return Err(CliError::refused(format!(
-                "key {key} doesn't exist in node's labels"
-            )));
-        }
-    }
-    Ok(())
+    labels::edit(&mut spec.labels, matches, "node")
 }
 
 /// Replaces a node's specification by what `edit` makes of it, unless `edit` returns `None` because

@@ -1,6 +1,6 @@
 //! What the flags of `service create` and `service update` do when it is more than writing one
 //! value: how an update merges its `--X-add` and `--X-rm` flags into a list, and flags that depend
-//! on each other.
+//! on each other. Removing always comes first, so a value that is removed and added stays.
 //!
 //! Lists whose order means nothing are sorted, so that the same set of values is the same
 //! specification and replaces no task.
@@ -94,8 +94,8 @@ pub(in crate::commands::service) fn force(spec: &mut ServiceSpec, given: &Given<
 
 /// A list that is a set: constraints, groups, resolver settings.
 pub(in crate::commands::service) fn set(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
-    list.extend(edit.added);
     list.retain(|item| !edit.removed.contains(item));
+    list.extend(edit.added);
     list.sort();
     list.dedup();
     Ok(())
@@ -122,9 +122,10 @@ pub(in crate::commands::service) fn mounts(list: &mut Vec<Mount>, edit: Edit<Mou
     if targets.len() < edit.added.len() {
         return Err(CliError::refused("duplicate mount target"));
     }
+
+    list.retain(|known| !edit.removed.contains(&known.target));
     list.retain(|known| !targets.contains(&known.target));
     list.extend(edit.added);
-    list.retain(|mount| !edit.removed.contains(&mount.target));
     list.sort_by(|a, b| (&a.source, &a.target).cmp(&(&b.source, &b.target)));
     Ok(())
 }
@@ -324,6 +325,16 @@ pub(in crate::commands::service) fn generic_resources(
 ) -> Outcome {
     let matches = given.matches;
     let list = &mut reservations(spec).generic_resources;
+    for kind in matches.list("generic-resource-rm") {
+        let before = list.len();
+        list.retain(|known| known.kind() != kind);
+        if list.len() == before {
+            return Err(CliError::refused(format!(
+                "could not find generic-resource `{kind}` to remove it"
+            )));
+        }
+    }
+
     for flag in ["generic-resource", "generic-resource-add"] {
         let added = GenericResource::parse_all(matches.list(flag)).map_err(|problem| {
             CliError::refused(format!("invalid generic resource specification: {problem}"))
@@ -338,15 +349,7 @@ pub(in crate::commands::service) fn generic_resources(
             list.push(resource.into());
         }
     }
-    for kind in matches.list("generic-resource-rm") {
-        let before = list.len();
-        list.retain(|known| known.kind() != kind);
-        if list.len() == before {
-            return Err(CliError::refused(format!(
-                "could not find generic-resource `{kind}` to remove it"
-            )));
-        }
-    }
+
     list.sort_by(|one, other| one.kind().cmp(other.kind()));
     Ok(())
 }

@@ -301,6 +301,42 @@ fn an_update_to_what_is_there_changes_nothing() {
 }
 
 #[test]
+fn a_value_that_one_update_removes_and_adds_stays() {
+    for (name, removed, added) in [
+        ("config", "f", "f"),
+        ("constraint", "node.role==worker", "node.role==worker"),
+        ("container-label", "c", "c=d"),
+        ("dns", "1.1.1.1", "1.1.1.1"),
+        ("dns-option", "x", "x"),
+        ("dns-search", "x", "x"),
+        ("env", "C", "C=e"),
+        ("generic-resource", "gpu", "gpu=2"),
+        ("group", "x", "x"),
+        ("host", "cache", "cache:10.0.0.3"),
+        ("label", "l", "l=w"),
+        ("mount", "/v", "src=vol1,dst=/v,volume-nocopy"),
+        ("network", "front", "front"),
+        (
+            "placement-pref",
+            "spread=node.labels.a",
+            "spread=node.labels.a",
+        ),
+        ("publish", "81", "8081:81"),
+        ("secret", "f", "f"),
+        ("sysctl", "net.a", "net.a=2"),
+        ("ulimit", "nofile", "nofile=3"),
+    ] {
+        let remove = format!("--{name}-rm={removed}");
+        let add = format!("--{name}-add={added}");
+        let with_value = updated(&service(), &[&add]).unwrap();
+
+        let result = updated(&with_value, &[&remove, &add]).unwrap();
+
+        assert_eq!(result, with_value, "{name}");
+    }
+}
+
+#[test]
 #[expect(clippy::too_many_lines, reason = "a table")]
 fn an_update_changes_the_field_of_its_flag_and_nothing_else() {
     for (words, pointer, value) in [
