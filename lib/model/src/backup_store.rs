@@ -69,10 +69,18 @@ pub enum InvalidStore {
     Line(usize),
     #[error("line {0} has a quote that is not closed at its end")]
     Quote(usize),
-    #[error(
-        "line {0} has an unquoted $, `, \\ or quote, which a shell would read otherwise: put the value in single quotes"
-    )]
+    #[error("line {0} has a value that a shell would read otherwise: put it in single quotes")]
     Ambiguous(usize),
+    #[error("line {0} has a space beside its =, which a shell does not accept")]
+    SpacedAssignment(usize),
+    #[error(
+        "it has Windows line endings, which a shell would take into the values: save it with LF endings"
+    )]
+    CarriageReturn,
+    #[error(
+        "it begins with a byte order mark, which a shell does not accept: save it as UTF-8 without BOM"
+    )]
+    ByteOrderMark,
     #[error("{0} is set twice")]
     Twice(String),
     #[error(
@@ -86,7 +94,26 @@ pub enum InvalidStore {
 }
 
 impl BackupStore {
-    /// Reads a file. Each value is the one that a shell gets, so plain restic can use the same file.
+    /// Reads a file for a new secret. A shell that sources it gets the same values, so plain restic
+    /// opens the store with it.
+    pub fn parse_strictly(bytes: &[u8]) -> Result<Self, InvalidStore> {
+        let store = Self::parse(bytes)?;
+
+        let text = str::from_utf8(bytes).map_err(|_| InvalidStore::NotText)?;
+        if text.starts_with('\u{feff}') {
+            return Err(InvalidStore::ByteOrderMark);
+        }
+        if text.contains('\r') {
+            return Err(InvalidStore::CarriageReturn);
+        }
+        for (number, line) in (1..).zip(text.lines()) {
+            check_shell_syntax(number, line)?;
+        }
+        Ok(store)
+    }
+
+    /// Reads a stored secret, or the file of a recovery. It also takes forms that a shell reads
+    /// otherwise, because stores have been created with the passwords that it finds in them.
     pub fn parse(bytes: &[u8]) -> Result<Self, InvalidStore> {
         // The file is a secret, so it arrives as it was saved. A shell reads no UTF-16.
         let (text, is_malformed) = encoding_rs::UTF_8.decode_with_bom_removal(bytes);
@@ -178,8 +205,46 @@ fn assignment(number: usize, line: &str) -> Result<(&str, &str), InvalidStore> {
     Ok((name, value))
 }
 
+/// Refuses a line from which a shell would not get what [`assignment`] gets.
+fn check_shell_syntax(number: usize, line: &str) -> Result<(), InvalidStore> {
+    const BLANKS: [char; 2] = [' ', '\t'];
+    let line = line.trim_matches(BLANKS);
+    if line.is_empty() || line.starts_with('#') {
+        return Ok(());
+    }
+
+    let (name, value) = assignment(number, line)?;
+    let line = line.strip_prefix("export ").unwrap_or(line);
+    let after_name = line.trim_start_matches(BLANKS).strip_prefix(name);
+    let typed = after_name
+        .ok_or(InvalidStore::Line(number))?
+        .strip_prefix('=')
+        .filter(|typed| !typed.starts_with(BLANKS))
+        .ok_or(InvalidStore::SpacedAssignment(number))?;
+
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-+=/:.,@%".contains(&byte);
+    let after_value = if let Some(quoted) = typed.strip_prefix(['"', '\'']) {
+        quoted.get(value.len() + 1..)
+    } else if value.bytes().all(is_plain) {
+        typed.strip_prefix(value)
+    } else {
+        None
+    };
+
+    let is_comment =
+        |rest: &str| rest.starts_with(BLANKS) && rest.trim_start_matches(BLANKS).starts_with('#');
+    if after_value.is_some_and(|rest| rest.is_empty() || is_comment(rest)) {
+        return Ok(());
+    }
+    Err(InvalidStore::Ambiguous(number))
+}
+
 #[cfg(test)]
 mod tests {
+    extern crate std;
+
+    use std::process::Command;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -189,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_people_save_it() {
+    fn a_stored_file_is_read_as_people_save_it() {
         let text = "\u{feff}# keys\r\nexport RESTIC_REPOSITORY = \"b2:bucket\"\r\n\r\nRESTIC_PASSWORD='a $b#=' # why\r\nB2_ACCOUNT_KEY=k#1 # why";
         let store = BackupStore::parse(text.as_bytes()).unwrap();
         assert_eq!(store.password, "a $b#=");
@@ -227,6 +292,52 @@ mod tests {
         }
     }
 
+    fn strictly(lines: &str) -> Result<BackupStore, InvalidStore> {
+        BackupStore::parse_strictly(format!("{lines}\nRESTIC_REPOSITORY=/store\n").as_bytes())
+    }
+
+    /// The password that `sh` gets from some lines.
+    fn read_by_shell(lines: &str) -> String {
+        let script = format!("{lines}\nprintf %s \"$RESTIC_PASSWORD\"");
+        let output = Command::new("sh").args(["-ec", &script]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[test]
+    fn a_new_file_that_a_shell_reads_otherwise_is_refused_and_a_stored_one_keeps_its_password() {
+        use InvalidStore::{Ambiguous, ByteOrderMark, CarriageReturn, SpacedAssignment};
+        for (line, stored, fault) in [
+            ("RESTIC_PASSWORD=two words", "two words", Ambiguous(1)),
+            ("RESTIC_PASSWORD=left;right", "left;right", Ambiguous(1)),
+            ("RESTIC_PASSWORD=left&right", "left&right", Ambiguous(1)),
+            ("RESTIC_PASSWORD=~/word", "~/word", Ambiguous(1)),
+            ("RESTIC_PASSWORD='a'#b", "a", Ambiguous(1)),
+            ("RESTIC_PASSWORD=a\u{a0}", "a", Ambiguous(1)),
+            ("RESTIC_PASSWORD =a", "a", SpacedAssignment(1)),
+            ("RESTIC_PASSWORD= a", "a", SpacedAssignment(1)),
+            ("RESTIC_PASSWORD=a\r", "a", CarriageReturn),
+            ("\u{feff}RESTIC_PASSWORD=a", "a", ByteOrderMark),
+        ] {
+            assert_eq!(strictly(line), Err(fault), "{line}");
+
+            let file = format!("{line}\nRESTIC_REPOSITORY=/store");
+            let store = BackupStore::parse(file.as_bytes()).unwrap();
+            assert_eq!(store.password, stored);
+        }
+    }
+
+    #[test]
+    fn ordinary_files_are_accepted_with_the_password_that_a_shell_gets() {
+        for lines in [
+            "RESTIC_PASSWORD=q0K+x/7d_a-b.c,d:e@f%g==",
+            "# keys\n\n  export RESTIC_PASSWORD='a $b; #ü' # why ",
+            "RESTIC_PASSWORD=\"it's long\"\t# why",
+            "AWS_SESSION_TOKEN=\nRESTIC_PASSWORD=a  # why",
+        ] {
+            assert_eq!(strictly(lines).unwrap().password, read_by_shell(lines));
+        }
+    }
+
     #[test]
     fn messages_lose_the_keys() {
         let text = "RESTIC_REPOSITORY=rest:https://me:one@host\nRESTIC_PASSWORD=two\nAWS_SECRET_ACCESS_KEY=three\nAWS_DEFAULT_REGION=four";
@@ -240,6 +351,16 @@ mod tests {
             let store = with(&format!("RESTIC_PASSWORD='{password}'")).unwrap();
             prop_assert_eq!(store.password, password);
             drop(with(&format!("RESTIC_PASSWORD={noise}")));
+            drop(strictly(&format!("RESTIC_PASSWORD={noise}")));
+        }
+
+        #[test]
+        fn a_shell_gets_the_same_password_from_every_new_file(
+            line in "(export )?RESTIC_PASSWORD=['\"]?[a-c=:#~*$ \t\u{a0}]{1,3}['\"]?( ?#x)?"
+        ) {
+            if let Ok(store) = strictly(&line) {
+                prop_assert_eq!(store.password, read_by_shell(&line));
+            }
         }
     }
 }

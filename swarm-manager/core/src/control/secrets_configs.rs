@@ -27,6 +27,7 @@ pub fn create_file(
     sizes::object(kind.name(), &spec.annotations, None)?;
     validate::file_spec(kind, &spec)?;
     validate::backups::check_file(store, kind, &spec)?;
+    validate::backups::check_new_content(store, &spec, &spec.data)?;
     let name = &spec.annotations.name;
     if store.file_by_name(kind, name).is_some() {
         let text = format!("{} {name} already exists", kind.name());
@@ -67,6 +68,7 @@ pub fn update_file(
         .labels
         .clone_from(&spec.annotations.labels);
     validate::backups::check_file(store, kind, &file.spec)?;
+    validate::backups::check_new_content(store, &file.spec, &file.spec.data)?;
     file.meta.note_new_spec();
     let current = file.meta.version;
     Ok(Transaction::new(now).put(Object::File(file), current))

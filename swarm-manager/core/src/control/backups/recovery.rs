@@ -9,12 +9,12 @@ use swarm_model::{
     store::{Draft, Store, Transaction},
     time::Timestamp,
     types::{
-        Cluster, Condition, ConditionKind, FileData, FileKind, FileSpec, NodeState, Recovery,
-        Volume, VolumeData, VolumePolicy,
+        Cluster, Condition, ConditionKind, FileData, FileSpec, NodeState, Recovery, Volume,
+        VolumeData, VolumePolicy,
     },
 };
 
-use super::super::rotate_file;
+use super::super::file_versions::rotate;
 use crate::volumes::backups::{location, put, records, settings};
 
 const LOST: &str = "node was replaced by a restore";
@@ -34,8 +34,7 @@ pub fn recover(
     let found = settings(store).zip(records(store.cluster()).cloned());
     let (settings, mut backups) =
         found.ok_or_else(|| invalid("the backup has no secret for off-site backups".into()))?;
-    let name = &settings.secret.spec.annotations.name;
-    let (rotation, rotated) = rotate_file(store, FileKind::Secret, name, file, now, rng)?;
+    let (rotation, rotated) = rotate(store, settings.secret, file, now, rng)?;
     backups.secret = rotation.file;
     backups.location = location(&FileSpec {
         data: file.clone(),

@@ -18,6 +18,7 @@ use super::{
     secrets_configs::{find_current, update_file},
     validate::{self, sizes},
 };
+pub(super) use rotation::rotate;
 pub use rotation::rotate_file;
 
 /// The update that `stack deploy` sends, and the identifier that the name has afterwards. A stack
@@ -39,6 +40,7 @@ pub fn deploy_file(
         stack.is_some() && stack == stored.labels.get(STACK_LABEL) && wanted.name == stored.name;
     let has_content = !spec.data.bytes().is_empty() || spec.driver.is_some();
     if is_own && has_content && !spec.has_content_of(&file.spec) {
+        validate::backups::check_new_content(store, spec, &spec.data)?;
         return replace(store, file, spec.clone(), now, rng);
     }
     let relabelled = update_file(store, kind, id, version, spec, now)?;

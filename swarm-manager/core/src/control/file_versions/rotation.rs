@@ -16,7 +16,10 @@ use swarm_model::{
 use super::replace;
 use crate::orchestrator::version_notes::decision;
 use crate::{
-    control::{secrets_configs::check_current, validate::secret_env},
+    control::{
+        secrets_configs::check_current,
+        validate::{backups, secret_env},
+    },
     orchestrator::changes,
 };
 
@@ -33,6 +36,19 @@ pub fn rotate_file(
     let current = find_file(store, kind, given)?;
     check_current(current)?;
     check_no_driver(current)?;
+    backups::check_new_content(store, &current.spec, data)?;
+    rotate(store, current, data, now, rng)
+}
+
+/// Gives `data` to the current version of a secret or config, and to all its services.
+pub(in crate::control) fn rotate(
+    store: &Store,
+    current: &StoredFile,
+    data: &FileData,
+    now: Timestamp,
+    rng: &mut dyn Random,
+) -> Result<(Rotation, Transaction), ControlError> {
+    let kind = current.kind;
     let is_new = *data != current.spec.data;
     let (file, mut transaction) = if is_new {
         let spec = FileSpec {

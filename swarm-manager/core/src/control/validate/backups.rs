@@ -3,11 +3,11 @@
 use alloc::format;
 
 use swarm_model::{
-    backup_store::BackupStore,
+    backup_store::{BackupStore, InvalidStore},
     error::ControlError,
     labels::backup::SCHEDULE,
     store::Store,
-    types::{FileKind, FileSpec, ServiceSpec},
+    types::{FileData, FileKind, FileSpec, ServiceSpec},
 };
 
 use super::invalid;
@@ -28,8 +28,7 @@ pub(in crate::control) fn check_file(
             "label {SCHEDULE} needs a secret without a template or a driver"
         )));
     }
-    BackupStore::parse(spec.data.bytes())
-        .map_err(|error| invalid(format!("cannot use secret {name} for backups: {error}")))?;
+    BackupStore::parse(spec.data.bytes()).map_err(|error| unusable(name, &error))?;
     let mut others = store.current_files(kind).map(|it| &it.spec);
     if let Some(other) = others.find(|it| is_labelled(it) && it.annotations.name != *name) {
         let other = &other.annotations.name;
@@ -49,6 +48,31 @@ pub(in crate::control) fn check_file(
         Some(service) => Err(mounted(name, &service.spec)),
         None => Ok(()),
     }
+}
+
+/// Refuses content for a secret with these labels from which a shell would get other values.
+/// Content that has opened a store before passes.
+pub(in crate::control) fn check_new_content(
+    store: &Store,
+    spec: &FileSpec,
+    content: &FileData,
+) -> Result<(), ControlError> {
+    if !is_labelled(spec) {
+        return Ok(());
+    }
+    let mut versions = store.files().filter(|file| is_labelled(&file.spec));
+    if versions.any(|file| file.spec.data == *content) {
+        return Ok(());
+    }
+
+    match BackupStore::parse_strictly(content.bytes()) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(unusable(&spec.annotations.name, &error)),
+    }
+}
+
+fn unusable(secret: &str, error: &InvalidStore) -> ControlError {
+    invalid(format!("cannot use secret {secret} for backups: {error}"))
 }
 
 /// Refuses a service that mounts the secret.

@@ -90,6 +90,23 @@ impl World {
         })
     }
 
+    /// Replaces the labels of the secret `offsite`.
+    fn relabel(&mut self, labels: &[(&str, &str)]) -> Result<(), ControlError> {
+        let Cluster { store, now, .. } = &self.cluster;
+        let file = store.file_by_name(FileKind::Secret, "offsite").unwrap();
+        let mut spec = file.spec.clone();
+        spec.annotations.labels = labels
+            .iter()
+            .map(|(key, value)| ((*key).into(), (*value).into()))
+            .collect();
+
+        let version = file.meta.version;
+        let change = control::update_file(store, file.kind, &file.id, version, &spec, *now)?;
+        self.cluster.commit(change);
+        self.run();
+        Ok(())
+    }
+
     fn backups(&self) -> &Backups {
         records(self.cluster.store.cluster()).unwrap()
     }
@@ -203,7 +220,8 @@ impl World {
         cluster.silent = ["n1", "n2", "n3"].map(id).into();
         let new = new_node("n4", Role::Manager);
         cluster.commit(control::restore(&cluster.store, new, cluster.now).unwrap());
-        let file = b"RESTIC_REPOSITORY=/moved\nRESTIC_PASSWORD=hunter2"
+        // A recovery takes a file that would be refused for a new secret.
+        let file = b"RESTIC_REPOSITORY = /moved\r\nRESTIC_PASSWORD=hunter2"
             .to_vec()
             .into();
         let recovery = control::recover(

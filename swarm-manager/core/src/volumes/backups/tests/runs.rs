@@ -283,3 +283,25 @@ fn the_secret_is_refused_if_it_is_faulty_a_second_one_or_mounted() {
             .contains("already")
     );
 }
+
+#[test]
+fn only_new_content_must_be_readable_by_a_shell() {
+    let spaced = FileSpec {
+        data: b"RESTIC_REPOSITORY=/store\nRESTIC_PASSWORD=two words"
+            .to_vec()
+            .into(),
+        ..secret("offsite")
+    };
+    let refusal = World::new().create_secret(spaced.clone()).unwrap_err();
+    assert!(refusal.message.contains("line 2"), "{refusal}");
+
+    let (mut world, _) = World::backed_up(database("db", ""));
+    let Cluster {
+        store, now, rng, ..
+    } = &mut world.cluster;
+    let rotated = control::rotate_file(store, FileKind::Secret, "offsite", &spaced.data, *now, rng);
+    assert_eq!(rotated.unwrap_err(), refusal);
+
+    world.lose_all_hosts();
+    world.relabel(&[(SCHEDULE, "@hourly")]).unwrap();
+}
