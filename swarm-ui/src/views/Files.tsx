@@ -22,7 +22,8 @@ const TABS = [
   { id: "config", text: "Configs", to: "#/configs" },
 ];
 
-function Summary({ uses }: { uses: readonly Use[] }): JSX.Element {
+function Summary({ file, uses }: { file: StoredFile; uses: readonly Use[] }): JSX.Element {
+  if (file.Spec.Labels?.["swarm.backup.schedule"] !== undefined) return <Status tone="ok">Used by the backups</Status>;
   const retired = uses.filter((it) => !it.isCurrent).length;
   if (retired > 0) return <Status tone="warn">{retired} on a retired version</Status>;
   return uses.length > 0 ? <Status tone="ok">Current</Status> : <Status tone="idle">Unused</Status>;
@@ -41,7 +42,7 @@ export function FilesView({ kind }: { kind: FileKind }): JSX.Element {
   );
   const columns: Column<StoredFile>[] = [
     { title: sentence(kind), sort: (it) => it.Spec.Name, cell: name },
-    { title: "Specified version", cell: (it) => <Summary uses={uses(it)} /> },
+    { title: "Specified version", cell: (it) => <Summary file={it} uses={uses(it)} /> },
     { title: "Services", numeric: true, sort: (it) => uses(it).length, cell: (it) => uses(it).length },
     {
       title: "Updated",

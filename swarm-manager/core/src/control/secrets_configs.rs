@@ -83,6 +83,8 @@ pub fn remove_file(
     now: Timestamp,
 ) -> Result<Transaction, ControlError> {
     let file = find(store, kind, id)?;
+    validate::backups::check_removal(file)?;
+
     let versions: Vec<&StoredFile> = if file.retired {
         check_no_task_uses(store, file)?;
         vec![file]

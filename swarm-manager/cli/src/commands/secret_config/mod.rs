@@ -63,10 +63,10 @@ macro_rules! commands {
                 concat!(
                     "Replace the content of a ",
                     $word,
-                    ", and update its services"
+                    " and update its services, or change its labels"
                 ),
-                concat!("[OPTIONS] ", $place, " file|-"),
-                Arguments::Exactly(2),
+                concat!("[OPTIONS] ", $place, " [file|-]"),
+                Arguments::Between(1, 2),
                 (update::flags, |app, matches| {
                     Box::pin(update::run(app, matches, $kind))
                 }),

@@ -7,7 +7,7 @@ use swarm_model::{
     error::ControlError,
     labels::backup::SCHEDULE,
     store::Store,
-    types::{FileData, FileKind, FileSpec, ServiceSpec},
+    types::{FileData, FileKind, FileSpec, ServiceSpec, StoredFile},
 };
 
 use super::invalid;
@@ -69,6 +69,18 @@ pub(in crate::control) fn check_new_content(
         Ok(_) => Ok(()),
         Err(error) => Err(unusable(&spec.annotations.name, &error)),
     }
+}
+
+/// Refuses to remove the secret, so that a clean-up of unused secrets does not end the backups.
+pub(in crate::control) fn check_removal(file: &StoredFile) -> Result<(), ControlError> {
+    if file.retired || !is_labelled(&file.spec) {
+        return Ok(());
+    }
+
+    let name = &file.spec.annotations.name;
+    Err(invalid(format!(
+        "secret '{name}' is in use by the off-site backups: `swarm-manager secret update --label-rm {SCHEDULE} {name}` turns them off"
+    )))
 }
 
 fn unusable(secret: &str, error: &InvalidStore) -> ControlError {

@@ -92,3 +92,19 @@ fn a_sleeping_service_gets_its_standby_copies_and_backups_without_waking() {
     until_home(&swarm, "data", 1, "ready");
     assert_eq!(swarm.run("service exec db cat /data/rows").unwrap(), "2");
 }
+
+#[test]
+fn a_clean_up_of_secrets_leaves_the_backups_on_and_the_named_command_ends_them() {
+    let (swarm, _store) = backed_up(0, "");
+    let manager = swarm.manager();
+
+    let refused = refusal(manager, "secret rm offsite");
+    back_up(&swarm);
+
+    let command = refused.split('`').nth(1).unwrap();
+    let arguments = command.strip_prefix("swarm-manager ").unwrap();
+    assert!(refusal(manager, &format!("{arguments} -")).contains("either a file"));
+    swarm.run(arguments).unwrap();
+    assert!(refusal(manager, "backup run").contains("are off"));
+    swarm.run("secret rm offsite").unwrap();
+}

@@ -305,3 +305,26 @@ fn only_new_content_must_be_readable_by_a_shell() {
     world.lose_all_hosts();
     world.relabel(&[(SCHEDULE, "@hourly")]).unwrap();
 }
+
+#[test]
+fn the_secret_is_removed_only_after_the_backups_are_turned_off() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    let remove = |world: &World| {
+        let Cluster { store, now, .. } = &world.cluster;
+        let file = store.file_by_name(FileKind::Secret, "offsite").unwrap();
+        control::remove_file(store, file.kind, &file.id, *now)
+    };
+
+    let refusal = remove(&world).unwrap_err().message;
+    assert!(
+        refusal.contains("secret update --label-rm swarm.backup.schedule offsite"),
+        "{refusal}"
+    );
+
+    world.relabel(&[]).unwrap();
+    world.cluster.commit(remove(&world).unwrap());
+    world.cluster.set_clock(2 * 86_400);
+    world.run();
+    assert_eq!(world.work(), "");
+    assert_eq!(world.problems(), [""; 0]);
+}
