@@ -39,6 +39,8 @@ pub(crate) enum ResticError {
     Stalled(u64, String),
     #[error("restic {0} has failed: {1}")]
     Failed(String, String),
+    #[error("restic {0} has done only a part: {1}")]
+    Partial(String, String),
     #[error("the job was cancelled")]
     Cancelled,
     #[error("cannot run restic")]

@@ -143,6 +143,7 @@ impl Restic {
         let command = String::from_utf8_lossy(invocation.arguments[0].as_bytes()).into_owned();
         match status.code() {
             Some(0) => Ok(output.result),
+            Some(3) => Err(ResticError::Partial(command, errors)),
             Some(10) => Err(ResticError::NoRepository(name)),
             Some(11) => Err(ResticError::Locked(name, errors)),
             Some(12) => Err(ResticError::WrongPassword(name)),

@@ -1,7 +1,7 @@
 //! restic's commands for one repository. Our snapshots have one host name, so that they do not depend
 //! on a node, and tags with the fields of a [`Snapshot`]. Those without the tag `run` are not ours.
 
-use std::{ffi::OsStr, path::Path, time::Duration};
+use std::{collections::BTreeSet, ffi::OsStr, path::Path, time::Duration};
 
 use anyhow::Context as _;
 use serde::Deserialize;
@@ -11,6 +11,7 @@ use swarm_model::{
     time::Timestamp,
     types::{Repository, Snapshot},
 };
+use tracing::warn;
 
 use super::{Restic, ResticError, process::Invocation};
 
@@ -18,6 +19,9 @@ use super::{Restic, ResticError, process::Invocation};
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// The same for a transfer, which may have run for hours and should survive a short outage.
 const TRANSFER_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// The tag of a snapshot whose upload could not read every file.
+const PARTIAL: &str = "partial";
 
 /// A repository with a password.
 #[derive(Debug)]
@@ -37,6 +41,15 @@ struct Listed {
 impl Listed {
     fn tags<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s str> {
         (self.tags.iter()).filter_map(move |it| it.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn is_partial(&self) -> bool {
+        self.tags.iter().any(|tag| tag == PARTIAL)
+    }
+
+    /// The run and the time, which no two uploads to one repository share.
+    fn upload(&self) -> [Option<u64>; 2] {
+        [self.number("run"), self.number("time")]
     }
 
     fn number(&self, name: &str) -> Option<u64> {
@@ -129,6 +142,10 @@ impl Opened<'_> {
             Repository::Volume(name) => name.as_str(),
             Repository::State | Repository::Images => "",
         };
+        // Tagging replaces a snapshot. An append-only store keeps the untagged one as well.
+        let tagged = listed.iter().filter(|entry| entry.is_partial());
+        let partial_uploads: BTreeSet<_> = tagged.map(Listed::upload).collect();
+
         let read = |it: &Listed| {
             let mut group: Vec<String> = it.tags("group").map(str::to_owned).collect();
             group.sort();
@@ -141,6 +158,7 @@ impl Opened<'_> {
                 space: it.number("space").unwrap_or_default(),
                 bytes: it.number("bytes").unwrap_or_default(),
                 files: it.number("files").unwrap_or_default(),
+                is_partial: partial_uploads.contains(&it.upload()),
             };
             Some((
                 snapshot,
@@ -188,11 +206,26 @@ impl Opened<'_> {
         arguments.extend(["--time", time.get(..19).unwrap_or(&time)]);
         arguments.extend(tags.iter().flat_map(|it| ["--tag", it]));
         arguments.extend(entries);
-        let json = self.run_in(directory, &arguments, ("", TRANSFER_TIMEOUT))?;
+
+        let uploaded = self.run_in(directory, &arguments, ("", TRANSFER_TIMEOUT));
+        if let Err(ResticError::Partial(..)) = &uploaded
+            && let Err(error) = self.mark_partial(&snapshot)
+        {
+            warn!(%error, "cannot tag an incomplete snapshot; its restore will fail");
+        }
+
+        let json = uploaded?;
         let summary: Summary =
             serde_json::from_slice(&json).context("restic has named no snapshot")?;
         let id = summary.snapshot_id;
         Ok(Snapshot { id, ..snapshot })
+    }
+
+    /// Tags the snapshot that restic has stored although it could not read every file.
+    fn mark_partial(&self, snapshot: &Snapshot) -> Result<(), ResticError> {
+        let upload = format!("run={},time={}", snapshot.run, snapshot.time.0);
+        let arguments = ["tag", "--add", PARTIAL, "--tag", &upload];
+        self.run(&arguments, TIMEOUT).map(drop)
     }
 
     /// Writes a snapshot into an empty directory. It takes no lock, and so needs no right to write.

@@ -9,6 +9,8 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use swarm_agent_copier::apparent_bytes;
+use swarm_agent_core::volumes::standby::is_journal;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::time;
@@ -32,6 +34,18 @@ impl Staging {
     pub fn path(&self) -> &Path {
         &self.0
     }
+
+    /// The size of the files of a fetched snapshot, measured as before its upload.
+    pub fn fetched_bytes(&self) -> Result<u64, Error> {
+        // The snapshot comes from another node, and a link in its place must not be followed.
+        labels(&self.0).map_err(Error::file("read the snapshot in", &self.0))?;
+        Ok(data_bytes(&self.0.join("_data")))
+    }
+}
+
+/// The length of the files in a directory, without SQLite's journals.
+pub(crate) fn data_bytes(directory: &Path) -> u64 {
+    apparent_bytes(directory, |name| !is_journal(name))
 }
 
 impl Drop for Staging {

@@ -32,6 +32,7 @@ use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::{dir_tree, time};
 
 pub use self::backup::Staging;
+pub(crate) use self::backup::data_bytes;
 use super::{Record, STAGING_PREFIX, Volume, VolumeStore, check_name, discard};
 
 const STAMP: &str = "home.json";

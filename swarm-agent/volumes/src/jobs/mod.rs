@@ -265,7 +265,7 @@ impl Jobs {
             Quantity::Allocated => copier::allocated_bytes(&data),
             Quantity::Space => copier::uncompressed_bytes(&data),
             Quantity::JournalBytes => copier::named_bytes(&data, is_journal),
-            Quantity::DataBytes => copier::apparent_bytes(&data, |file| !is_journal(file)),
+            Quantity::DataBytes => crate::disk::data_bytes(&data),
             Quantity::Fingerprint => copier::fingerprint(&data, &scratch)?.files,
             Quantity::DurableFingerprint => {
                 sync_tree(&data)?;

@@ -116,6 +116,8 @@ pub struct Restore {
     pub volumes: Vec<String>,
     /// The time of their snapshots, once those are found.
     pub time: Option<String>,
+    /// Whether a snapshot lacks files.
+    pub partial: bool,
     pub ended: bool,
     pub error: String,
 }
@@ -133,6 +135,8 @@ pub struct Snapshot {
     pub files: u64,
     /// The volumes that were frozen with it, and itself.
     pub group: Vec<String>,
+    /// Whether it lacks files that could not be read.
+    pub partial: bool,
 }
 
 impl Snapshot {
@@ -143,6 +147,7 @@ impl Snapshot {
             bytes: snapshot.space,
             files: snapshot.files,
             group: snapshot.group,
+            partial: snapshot.is_partial,
         }
     }
 }
@@ -213,6 +218,7 @@ fn restore(restore: &VolumeRestore) -> Restore {
         number: restore.number,
         volumes: restore.names().into_iter().cloned().collect(),
         time: restore.snapshots.first().map(|it| rfc3339(it.time)),
+        partial: restore.snapshots.iter().any(|snapshot| snapshot.is_partial),
         ended: !restore.is_pending(),
         error: restore.error.clone(),
     }

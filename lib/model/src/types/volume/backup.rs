@@ -177,6 +177,8 @@ pub struct Snapshot {
     /// The size of its files, without SQLite's journals.
     pub bytes: u64,
     pub files: u64,
+    /// Whether restic could not read some of the files. Only a rescue restores such a snapshot.
+    pub is_partial: bool,
 }
 
 /// The errors of a job on which the leader acts.

@@ -17,6 +17,7 @@ use swarm_model::{
 
 /// Every snapshot stays this long, so that a run after a mistake removes no earlier one of that day.
 const KEPT_IN_ANY_CASE: Duration = Duration::from_hours(24);
+const SECOND: Duration = Duration::from_secs(1);
 
 /// The snapshots of some volumes, by name.
 pub type Listings = BTreeMap<String, Vec<Snapshot>>;
@@ -25,11 +26,21 @@ pub type Listings = BTreeMap<String, Vec<Snapshot>>;
 /// draw a volume into a group of its own making.
 fn partner<'l>(all: &'l Listings, name: &str, of: &Snapshot) -> Option<&'l Snapshot> {
     let mut own = all.get(name)?.iter();
-    own.rfind(|it| it.run == of.run && it.group == of.group && it.time == of.time)
+    own.rfind(|it| it.run == of.run && it.group == of.group && it.time == of.time && !it.is_partial)
+}
+
+/// The time that `backup ls` shows for a snapshot: the next whole second.
+fn listed_time(snapshot: &Snapshot) -> String {
+    show(snapshot.time + SECOND)
+}
+
+/// Whether `--at` is the listed time of a snapshot, so that the operator has chosen this very one.
+fn is_named(snapshot: &Snapshot, at: Option<Timestamp>) -> bool {
+    at.is_some_and(|at| (snapshot.time..=snapshot.time + SECOND).contains(&at))
 }
 
 /// The identifiers of the snapshots of one listing that are to be removed. A run that broke off has
-/// saved only some volumes of its group. Such snapshots never take the place of whole ones.
+/// saved only some volumes of its group, or some files. Such snapshots displace no whole ones.
 pub fn expired(
     name: &str,
     all: &Listings,
@@ -41,7 +52,7 @@ pub fn expired(
     own.sort_by_key(|it| Reverse(it.time));
     let is_whole = |it: &&Snapshot| {
         let mut listed = it.group.iter().filter(|name| all.contains_key(*name));
-        listed.all(|name| partner(all, name, it).is_some())
+        !it.is_partial && listed.all(|name| partner(all, name, it).is_some())
     };
     let whole: Vec<&Snapshot> = own.iter().copied().filter(is_whole).collect();
     let kept: BTreeSet<&String> = (retained(&own, keep).chain(retained(&whole, keep)))
@@ -79,6 +90,7 @@ pub enum Search {
 }
 
 /// Chooses the latest snapshot that is old enough. In place, its whole group must have that freeze.
+/// A partial snapshot is restored only if the request names it, and only into a new volume.
 pub fn search(request: &RestoreOrder, all: &Listings) -> Search {
     let name = &request.volume;
     let Some(own) = all.get(name) else {
@@ -88,8 +100,14 @@ pub fn search(request: &RestoreOrder, all: &Listings) -> Search {
     fitting.retain(|it| request.at.is_none_or(|at| it.time <= at));
     fitting.sort_by_key(|it| Reverse(it.time));
     for snapshot in &fitting {
+        if snapshot.is_partial && !is_named(snapshot, request.at) {
+            continue;
+        }
         if !request.new_name.is_empty() {
             return Search::Found(Vec::from([(*snapshot).clone()]));
+        }
+        if snapshot.is_partial {
+            return Search::Failed(incomplete(snapshot));
         }
         if let Some(member) = snapshot.group.iter().find(|it| !all.contains_key(*it)) {
             return Search::List(member.clone());
@@ -104,6 +122,12 @@ pub fn search(request: &RestoreOrder, all: &Listings) -> Search {
             return Search::Found(group);
         }
     }
+
+    if let Some(latest) = fitting.first()
+        && fitting.iter().all(|snapshot| snapshot.is_partial)
+    {
+        return Search::Failed(incomplete(latest));
+    }
     Search::Failed(match own.iter().map(|it| it.time).min() {
         None => format!("the store has no snapshot of volume {name}"),
         Some(oldest) if fitting.is_empty() => {
@@ -116,6 +140,26 @@ pub fn search(request: &RestoreOrder, all: &Listings) -> Search {
             "no snapshot of volume {name} is complete for its group: --as with a new name restores it alone"
         ),
     })
+}
+
+fn incomplete(snapshot: &Snapshot) -> String {
+    let (name, time) = (&snapshot.volume, listed_time(snapshot));
+    format!(
+        "the snapshot of volume {name} is incomplete: `volume restore --at {time} --as NEW {name}` restores the files that it has"
+    )
+}
+
+/// Refuses a download with fewer bytes than the volume had. The tag of a partial snapshot is
+/// missing if its agent was killed, or was of release 0.6.0.
+pub fn check_download(snapshot: &Snapshot, bytes: u64) -> Result<(), String> {
+    if snapshot.is_partial || bytes >= snapshot.bytes {
+        return Ok(());
+    }
+
+    let (name, time, saved) = (&snapshot.volume, listed_time(snapshot), snapshot.bytes);
+    Err(format!(
+        "the snapshot of {time} is incomplete: it has {bytes} of {saved} bytes. `backup ls {name}` lists earlier ones for --at, and plain restic restores the files that it has"
+    ))
 }
 
 /// The counters of a restic process.

@@ -88,6 +88,48 @@ fn a_snapshot_of_half_a_group_displaces_no_whole_one_and_is_not_restored_in_plac
     assert!(found(None, "", &forged)[0].contains("is complete for its group"));
 }
 
+fn order(at: Option<Timestamp>, new_name: &str) -> RestoreOrder {
+    RestoreOrder {
+        volume: "a".into(),
+        at,
+        new_name: new_name.into(),
+        is_forced: true,
+    }
+}
+
+#[test]
+fn a_partial_snapshot_displaces_no_whole_one_and_is_restored_only_by_name_into_a_new_volume() {
+    let (name, mut own) = listing("a", &["a"], &[30, 40, 60]);
+    own[0].is_partial = true;
+    let [partial, whole] = [0, 1].map(|index| Search::Found(vec![own[index].clone()]));
+    let named = Some(own[0].time + SECOND);
+    let rescue = "`volume restore --at 2027-01-02T18:00:01Z --as NEW a`";
+    let names_rescue = |found| matches!(found, Search::Failed(text) if text.contains(rescue));
+    let only_partial = Listings::from([(name.clone(), own[..1].to_vec())]);
+    let all = Listings::from([(name, own)]);
+
+    assert_eq!(
+        expired("a", &all, (days(1), &[]), Timestamp(MONDAY)),
+        ["60"]
+    );
+    assert_eq!(search(&order(None, ""), &all), whole);
+    assert_eq!(search(&order(None, "new"), &all), whole);
+    assert_eq!(search(&order(Some(Timestamp(MONDAY)), "new"), &all), whole);
+    assert_eq!(search(&order(named, "new"), &all), partial);
+    assert!(names_rescue(search(&order(named, ""), &all)));
+    assert!(names_rescue(search(&order(None, "new"), &only_partial)));
+}
+
+#[test]
+fn a_partial_snapshot_of_one_member_makes_its_group_incomplete() {
+    let mut of_b = listing("b", &["a", "b"], &[30, 40]);
+    of_b.1[0].is_partial = true;
+    let all = Listings::from([listing("a", &["a", "b"], &[30, 40]), of_b]);
+
+    let earlier = vec![all["a"][1].clone(), all["b"][1].clone()];
+    assert_eq!(search(&order(None, ""), &all), Search::Found(earlier));
+}
+
 #[test]
 fn a_slow_upload_counts_as_work_and_an_idle_process_does_not() {
     let idle_after_ten_minutes = |bytes_per_second: u64, cpu_percent: u32| {

@@ -84,7 +84,8 @@ pub(crate) fn fetch(
     );
     let latest = repository
         .list()?
-        .pop()
+        .into_iter()
+        .rfind(|snapshot| !snapshot.is_partial)
         .context("the store has no backup yet")?;
     repository.download(&latest.id, directory.path())?;
     Ok((

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use swarm_agent_core::volumes::{
-    backups::{Listings, Search, search},
+    backups::{Listings, Search, check_download, search},
     check_only_tasks,
     keeper::BackupGroup,
     room,
@@ -110,6 +110,7 @@ impl Job<'_> {
             let directory = disk.temporary()?;
             self.keyed(&snapshot.volume)?
                 .download(&snapshot.id, directory.path())?;
+            check_download(snapshot, directory.fetched_bytes()?).map_err(anyhow::Error::msg)?;
             fetched.push((name, directory));
         }
         check_names()?;

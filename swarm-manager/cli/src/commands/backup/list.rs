@@ -113,8 +113,14 @@ fn of_uncovered(mount: &Uncovered) -> Row {
 }
 
 fn of_snapshot(app: &App, snapshot: &Snapshot) -> Row {
+    let files = if snapshot.partial {
+        "incomplete".to_owned()
+    } else {
+        snapshot.files.to_string()
+    };
+
     row([
-        ("Files", snapshot.files.to_string()),
+        ("Files", files),
         ("Group", snapshot.group.join(", ")),
         (
             "ID",

@@ -69,6 +69,11 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     }
     let time = when(app, ended.time.as_deref());
     app.say(format_args!("Restored the snapshot of {time}."))?;
+    if ended.partial {
+        app.warn(
+            "WARNING: the snapshot is incomplete: it lacks the files that could not be read.",
+        )?;
+    }
     for name in &ended.volumes {
         until_arrived(app, name).await?;
     }

@@ -1,5 +1,6 @@
 //! Off-site backups, with restic and an S3 server.
 
+mod damage;
 mod faults;
 mod recovery;
 mod releases;

@@ -1,0 +1,84 @@
+//! Snapshots that are incomplete or unreadable. No restore takes or skips one silently.
+
+use std::os::unix::{
+    fs::{PermissionsExt as _, chown, symlink},
+    net::UnixListener,
+};
+
+use swarm_testkit::lab::find_binary;
+
+use super::*;
+
+/// Has host2 run a restic that cannot read other users' files, as it could not read a bad sector.
+fn restrict_restic(swarm: &mut Swarm) {
+    let restic = find_binary("restic-new").unwrap();
+    let script = format!(
+        "#!/bin/sh\n[ $1 = backup ] && exec setpriv --bounding-set -dac_override,-dac_read_search {0} \"$@\"\nexec {0} \"$@\"\n",
+        restic.display()
+    );
+    let wrapper = swarm.lab.directory().join("restricted-restic");
+    fs::write(&wrapper, script).unwrap();
+    fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
+
+    let host = swarm.lab.host_mut(2);
+    host.set_variable("SWARM_RESTIC_PATH", &wrapper.to_string_lossy());
+    host.kill_agent().unwrap();
+    host.spawn_agent().unwrap();
+    swarm.until_tasks(1).unwrap();
+}
+
+/// The files of a volume on host2, each with its content.
+fn files_of(swarm: &Swarm, volume: &str) -> Vec<String> {
+    let directory = volumes_dir(swarm, 2).join(volume).join("_data");
+    let describe = |name: &str| {
+        let content = fs::read_to_string(directory.join(name)).ok()?;
+        Some(format!("{name}={content}"))
+    };
+    ["rows", "table"].into_iter().filter_map(describe).collect()
+}
+
+#[test]
+fn an_incomplete_snapshot_is_restored_only_for_a_rescue() {
+    let (mut swarm, store) = backed_up(0, "");
+    let (data, table) = (data_dir(&swarm, 2), data_dir(&swarm, 2).join("table"));
+    fs::write(&table, "1").unwrap();
+    chown(&table, Some(99), None).unwrap();
+    fs::set_permissions(&table, fs::Permissions::from_mode(0o600)).unwrap();
+    // Ordinary files that restic stores in its own way must not fail the comparison.
+    fs::write(data.join("db-wal"), "journal").unwrap();
+    fs::write(data.join("first"), "odd").unwrap();
+    fs::hard_link(data.join("first"), data.join("second")).unwrap();
+    symlink("rows", data.join("link")).unwrap();
+    let sparse = fs::File::create(data.join("sparse")).unwrap();
+    sparse.set_len(1 << 20).unwrap();
+    UnixListener::bind(data.join("s")).unwrap();
+    back_up(&swarm);
+
+    restrict_restic(&mut swarm);
+    write_rows(&swarm, "2");
+    let refused = refusal(swarm.manager(), "backup run");
+    assert!(refused.contains("permission denied"), "{refused}");
+    // No retry may add a snapshot while the others are examined.
+    let opt_out = "service update --detach --label-add=swarm.volume.backup=none db";
+    swarm.run(opt_out).unwrap();
+    let listed = swarm
+        .run("backup ls --format={{.Files}},{{.Time}} data")
+        .unwrap();
+    let latest = listed.lines().next().unwrap();
+    let time = latest.strip_prefix("incomplete,").unwrap();
+
+    swarm.run("volume restore --as=whole data").unwrap();
+    assert_eq!(files_of(&swarm, "whole"), ["rows=1", "table=1"]);
+    let in_place = format!("volume restore --force --at={time} data");
+    assert!(refusal(swarm.manager(), &in_place).contains("is incomplete"));
+    let rescue = format!("volume restore --as=rescued --at={time} data");
+    swarm.run(&rescue).unwrap();
+    assert_eq!(files_of(&swarm, "rescued"), ["rows=2"]);
+
+    // Release 0.6.0 has left such snapshots without the tag.
+    let untag = "restic -r $RESTIC_REPOSITORY/volume-data tag --retry-lock 30s --remove partial";
+    store.shell(untag).unwrap();
+    let refused = refusal(swarm.manager(), "volume restore --force data");
+    assert!(refused.contains("is incomplete: it has"), "{refused}");
+    assert_eq!(files_of(&swarm, "data"), ["rows=2", "table=1"]);
+}
