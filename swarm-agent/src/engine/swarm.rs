@@ -22,6 +22,7 @@ use swarm_model::{
     backup_store::BackupStore,
     error::Code,
     id::{NodeId, TaskId},
+    time::Timestamp,
 };
 use swarm_proto::client::{AgentsClient, Phase};
 use tokio::sync::mpsc;
@@ -99,10 +100,15 @@ impl Swarm for LocalHost {
         Ok(chunks.boxed())
     }
 
-    async fn fetch_backup(&self, store: BackupStore) -> Result<(FileStream, SecretKey), HostError> {
+    async fn fetch_backup(
+        &self,
+        store: BackupStore,
+        at: Option<Timestamp>,
+    ) -> Result<(FileStream, SecretKey), HostError> {
         let (options, monitor) = (self.member.parts().options.clone(), Monitor::default());
         let _cancel = monitor.cancelled.clone().drop_guard();
-        let fetched = spawn_blocking(move || backups::state::fetch(&options, store, monitor)).await;
+        let fetched =
+            spawn_blocking(move || backups::state::fetch(&options, store, at, monitor)).await;
         let (file, key) = fetched
             .map_err(anyhow::Error::from)
             .flatten()

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use process::Restic;
-pub(crate) use repository::Opened;
+pub(crate) use repository::{Listing, Opened};
 
 /// The first release with exit codes for a missing repository and for a lock.
 const LEAST_VERSION: [u32; 2] = [0, 17];

@@ -93,9 +93,9 @@ struct Line {
 
 /// The output of a process so far.
 #[derive(Default)]
-struct Output {
-    /// The last line of the standard output that is no status.
-    result: Vec<u8>,
+pub(super) struct Output {
+    /// The lines of the standard output that are no status.
+    pub(super) lines: Vec<Vec<u8>>,
     errors: VecDeque<String>,
     last_error: Option<Instant>,
     done_bytes: u64,
@@ -124,8 +124,8 @@ impl Restic {
         })
     }
 
-    /// Runs a command, and returns the last line of its output.
-    pub(super) fn run(&self, invocation: Invocation<'_>) -> Result<Vec<u8>, ResticError> {
+    /// Runs a command, and returns its output.
+    pub(super) fn run(&self, invocation: Invocation<'_>) -> Result<Output, ResticError> {
         self.monitor.check()?;
         let (status, output) = Handle::current().block_on(async {
             let mut child = self.spawn(invocation)?;
@@ -142,7 +142,7 @@ impl Restic {
         let (name, errors) = (invocation.repository.to_string(), self.errors(&output));
         let command = String::from_utf8_lossy(invocation.arguments[0].as_bytes()).into_owned();
         match status.code() {
-            Some(0) => Ok(output.result),
+            Some(0) => Ok(output),
             Some(3) => Err(ResticError::Partial(command, errors)),
             Some(10) => Err(ResticError::NoRepository(name)),
             Some(11) => Err(ResticError::Locked(name, errors)),
@@ -263,12 +263,21 @@ impl Restic {
 }
 
 impl Output {
+    /// The last line, which has the result of a command with `--json`.
+    pub(super) fn result(&self) -> &[u8] {
+        self.lines.last().map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn has_errors(&self) -> bool {
+        !self.errors.is_empty()
+    }
+
     fn take_result(&mut self, line: Vec<u8>) {
         let message: Line = serde_json::from_slice(&line).unwrap_or_default();
         if message.message_type == "status" {
             self.done_bytes = message.bytes_done;
         } else if !line.is_empty() {
-            self.result = line;
+            self.lines.push(line);
         }
     }
 

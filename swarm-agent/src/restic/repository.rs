@@ -13,7 +13,10 @@ use swarm_model::{
 };
 use tracing::warn;
 
-use super::{Restic, ResticError, process::Invocation};
+use super::{
+    Restic, ResticError,
+    process::{Invocation, Output},
+};
 
 /// The time without any work that ends a short command.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -29,6 +32,17 @@ pub(crate) struct Opened<'r> {
     restic: &'r Restic,
     repository: Repository,
     password: &'r str,
+}
+
+/// The snapshots in a repository.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    /// Our snapshots, the oldest first.
+    pub(crate) snapshots: Vec<Snapshot>,
+    /// The swarm that has made the latest of them.
+    pub(crate) owner: Option<String>,
+    /// The snapshot files that are damaged or could not be fetched, as paths below the store.
+    pub(crate) unreadable: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -55,6 +69,24 @@ impl Listed {
     fn number(&self, name: &str) -> Option<u64> {
         self.tags(name).next()?.parse().ok()
     }
+
+    /// `None` for a snapshot that is not ours.
+    fn to_snapshot(&self, volume: &str, is_partial: bool) -> Option<Snapshot> {
+        let mut group: Vec<String> = self.tags("group").map(str::to_owned).collect();
+        group.sort();
+
+        Some(Snapshot {
+            id: self.id.clone(),
+            volume: volume.to_owned(),
+            run: self.number("run")?,
+            time: Timestamp(self.number("time")?),
+            group,
+            space: self.number("space").unwrap_or_default(),
+            bytes: self.number("bytes").unwrap_or_default(),
+            files: self.number("files").unwrap_or_default(),
+            is_partial,
+        })
+    }
 }
 
 impl Restic {
@@ -79,7 +111,7 @@ impl Opened<'_> {
         directory: &Path,
         arguments: &[&str],
         (input, timeout): (&str, Duration),
-    ) -> Result<Vec<u8>, ResticError> {
+    ) -> Result<Output, ResticError> {
         let arguments: Vec<&OsStr> = arguments.iter().map(OsStr::new).collect();
         let invocation = Invocation {
             repository: &self.repository,
@@ -102,7 +134,7 @@ impl Opened<'_> {
         }
     }
 
-    fn run(&self, arguments: &[&str], timeout: Duration) -> Result<Vec<u8>, ResticError> {
+    fn run(&self, arguments: &[&str], timeout: Duration) -> Result<Output, ResticError> {
         self.run_in(Path::new("/"), arguments, ("", timeout))
     }
 
@@ -134,49 +166,56 @@ impl Opened<'_> {
         self.run_in(Path::new("/"), &add, (key, TIMEOUT)).map(drop)
     }
 
-    /// Our snapshots, the oldest first, each with the swarm that has made it if that is known.
-    pub(crate) fn list_with_swarms(&self) -> Result<Vec<(Snapshot, String)>, ResticError> {
-        let json = self.run(&["snapshots", "--json", "--no-lock"], TIMEOUT)?;
-        let listed: Vec<Listed> = serde_json::from_slice(&json).map_err(std::io::Error::from)?;
-        let volume = match &self.repository {
-            Repository::Volume(name) => name.as_str(),
-            Repository::State | Repository::Images => "",
-        };
+    pub(crate) fn list(&self) -> Result<Listing, ResticError> {
+        let (mut listed, has_errors) = self.snapshots()?;
+
+        // restic skips a snapshot that it cannot load, and exits with 0. The files are listed before
+        // the snapshots are read again, so that one which is added meanwhile counts as readable.
+        let mut unreadable = Vec::new();
+        if has_errors {
+            let mut ids = self.snapshot_files()?;
+            listed = self.snapshots()?.0;
+            ids.retain(|id| listed.iter().all(|entry| entry.id != *id));
+
+            let path = |id: &String| format!("{}/snapshots/{id}", self.repository);
+            unreadable.extend(ids.iter().map(path));
+        }
+
         // Tagging replaces a snapshot. An append-only store keeps the untagged one as well.
         let tagged = listed.iter().filter(|entry| entry.is_partial());
         let partial_uploads: BTreeSet<_> = tagged.map(Listed::upload).collect();
 
-        let read = |it: &Listed| {
-            let mut group: Vec<String> = it.tags("group").map(str::to_owned).collect();
-            group.sort();
-            let snapshot = Snapshot {
-                id: it.id.clone(),
-                volume: volume.to_owned(),
-                run: it.number("run")?,
-                time: Timestamp(it.number("time")?),
-                group,
-                space: it.number("space").unwrap_or_default(),
-                bytes: it.number("bytes").unwrap_or_default(),
-                files: it.number("files").unwrap_or_default(),
-                is_partial: partial_uploads.contains(&it.upload()),
-            };
-            Some((
-                snapshot,
-                it.tags("swarm").next().unwrap_or_default().to_owned(),
-            ))
+        let volume = match &self.repository {
+            Repository::Volume(name) => name.as_str(),
+            Repository::State | Repository::Images => "",
         };
-        let mut all: Vec<_> = listed.iter().filter_map(read).collect();
-        all.sort_by_key(|it| it.0.run);
-        Ok(all)
+        listed.sort_by_key(|entry| entry.number("run"));
+        let mut listing = Listing {
+            unreadable,
+            ..Listing::default()
+        };
+        for entry in &listed {
+            let is_partial = partial_uploads.contains(&entry.upload());
+            if let Some(snapshot) = entry.to_snapshot(volume, is_partial) {
+                listing.snapshots.push(snapshot);
+                listing.owner = Some(entry.tags("swarm").next().unwrap_or_default().to_owned());
+            }
+        }
+        Ok(listing)
     }
 
-    /// Our snapshots, the oldest first.
-    pub(crate) fn list(&self) -> Result<Vec<Snapshot>, ResticError> {
-        Ok(self
-            .list_with_swarms()?
-            .into_iter()
-            .map(|it| it.0)
-            .collect())
+    /// The snapshots that restic can load, and whether it has printed an error.
+    fn snapshots(&self) -> Result<(Vec<Listed>, bool), ResticError> {
+        let output = self.run(&["snapshots", "--json", "--no-lock"], TIMEOUT)?;
+        let listed = serde_json::from_slice(output.result()).map_err(std::io::Error::from)?;
+        Ok((listed, output.has_errors()))
+    }
+
+    /// The identifiers of all snapshots, also of those that cannot be loaded.
+    fn snapshot_files(&self) -> Result<Vec<String>, ResticError> {
+        let output = self.run(&["list", "snapshots", "--no-lock"], TIMEOUT)?;
+        let text = |line: &Vec<u8>| String::from_utf8_lossy(line).into_owned();
+        Ok(output.lines.iter().map(text).collect())
     }
 
     /// Uploads some entries of a directory, and returns `snapshot` with its identifier.
@@ -214,9 +253,8 @@ impl Opened<'_> {
             warn!(%error, "cannot tag an incomplete snapshot; its restore will fail");
         }
 
-        let json = uploaded?;
         let summary: Summary =
-            serde_json::from_slice(&json).context("restic has named no snapshot")?;
+            serde_json::from_slice(uploaded?.result()).context("restic has named no snapshot")?;
         let id = summary.snapshot_id;
         Ok(Snapshot { id, ..snapshot })
     }

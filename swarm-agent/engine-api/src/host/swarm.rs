@@ -12,6 +12,7 @@ use swarm_model::{
     autolock::SecretKey,
     backup_store::BackupStore,
     id::{NodeId, TaskId},
+    time::Timestamp,
     types::FileData,
     types::{Availability, ClusterSpec, Subnet},
 };
@@ -103,8 +104,12 @@ pub trait Swarm: Send + Sync + 'static {
     /// A backup of the cluster, sealed with `key`.
     async fn backup(&self, key: &SecretKey) -> Result<FileStream, HostError>;
 
-    /// The latest backup of a swarm's state in an off-site store, with its key.
-    async fn fetch_backup(&self, store: BackupStore) -> Result<(FileStream, SecretKey), HostError>;
+    /// The latest backup of a swarm's state in an off-site store up to a time, with its key.
+    async fn fetch_backup(
+        &self,
+        store: BackupStore,
+        at: Option<Timestamp>,
+    ) -> Result<(FileStream, SecretKey), HostError>;
 
     /// Makes a cluster from a backup, and returns like [`Swarm::init`].
     async fn restore(

@@ -149,6 +149,41 @@ fn incomplete(snapshot: &Snapshot) -> String {
     )
 }
 
+/// The latest whole snapshot of the state up to a time. The oldest comes first in `snapshots`.
+pub fn search_state(snapshots: &[Snapshot], at: Option<Timestamp>) -> Result<&Snapshot, String> {
+    let mut whole = snapshots.iter().filter(|snapshot| !snapshot.is_partial);
+    let oldest = whole.clone().next();
+    let oldest = oldest.ok_or("the store has no backup yet")?;
+
+    whole
+        .rfind(|snapshot| at.is_none_or(|at| snapshot.time <= at))
+        .ok_or_else(|| format!("the oldest backup is from {}", listed_time(oldest)))
+}
+
+/// Stops a restore while snapshots are unreadable, because one of them may be later than the one
+/// that the search has `found`. A request that names that one goes on.
+pub fn check_readable(
+    unreadable: &[String],
+    found: Option<&Snapshot>,
+    at: Option<Timestamp>,
+) -> Result<(), String> {
+    if unreadable.is_empty() || found.is_some_and(|snapshot| is_named(snapshot, at)) {
+        return Ok(());
+    }
+
+    let remedy = found.map_or_else(
+        || "no readable snapshot fits".into(),
+        |snapshot| {
+            let time = listed_time(snapshot);
+            format!("to restore the last readable one, repeat the command with `--at {time}`")
+        },
+    );
+    Err(format!(
+        "the store's file {} is unreadable, and may be the latest snapshot: {remedy}",
+        unreadable.join(", ")
+    ))
+}
+
 /// Refuses a download with fewer bytes than the volume had. The tag of a partial snapshot is
 /// missing if its agent was killed, or was of release 0.6.0.
 pub fn check_download(snapshot: &Snapshot, bytes: u64) -> Result<(), String> {

@@ -131,6 +131,31 @@ fn a_partial_snapshot_of_one_member_makes_its_group_incomplete() {
 }
 
 #[test]
+fn an_unreadable_snapshot_stops_a_restore_that_does_not_name_its_own() {
+    let (_, own) = listing("", &[], &[60, 30]);
+    let unreadable = ["state/snapshots/4711".into()];
+    let restore = |at| {
+        let found = search_state(&own, at);
+        check_readable(&unreadable, found.as_ref().ok().copied(), at)?;
+        found
+    };
+
+    for at in [None, Some(Timestamp(MONDAY))] {
+        let refusal = restore(at).unwrap_err();
+        assert!(refusal.contains("state/snapshots/4711"), "{refusal}");
+        assert!(refusal.contains("`--at 2027-01-02T18:00:01Z`"), "{refusal}");
+    }
+    for snapshot in &own {
+        assert_eq!(restore(Some(snapshot.time + SECOND)), Ok(snapshot));
+    }
+    let too_early = restore(Some(Timestamp(0))).unwrap_err();
+    assert!(
+        too_early.ends_with("no readable snapshot fits"),
+        "{too_early}"
+    );
+}
+
+#[test]
 fn a_slow_upload_counts_as_work_and_an_idle_process_does_not() {
     let idle_after_ten_minutes = |bytes_per_second: u64, cpu_percent: u32| {
         let mut watchdog = Watchdog::default();

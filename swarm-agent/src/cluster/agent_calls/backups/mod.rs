@@ -112,7 +112,7 @@ impl Job<'_> {
             }
             BackupJob::SaveState { run, swarm } => self.save_state(*run, swarm).map(|it| vec![it]),
             BackupJob::Prune { targets, keep } => return self.prune(targets, *keep),
-            BackupJob::List { volume } => self.list(volume),
+            BackupJob::List { volume } => self.list(volume).map(|listing| listing.snapshots),
             BackupJob::Find { request, .. } => self.find(request),
             BackupJob::Fetch {
                 restore,

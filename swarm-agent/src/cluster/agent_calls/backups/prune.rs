@@ -29,7 +29,10 @@ impl Job<'_> {
             self.begin(format!("checking {}", target.repository), 0);
             all.insert(
                 key(target).to_owned(),
-                self.restic.open(target.repository.clone()).list()?,
+                self.restic
+                    .open(target.repository.clone())
+                    .list()?
+                    .snapshots,
             );
         }
         let one = |target| {

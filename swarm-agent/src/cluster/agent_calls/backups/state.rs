@@ -6,11 +6,13 @@ use std::{fs::File, io::Write as _};
 use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
+use swarm_agent_core::volumes::backups::{check_readable, search_state};
 use swarm_executor_base::sys::time::now;
 use swarm_model::{
     autolock::SecretKey,
     backup_store::BackupStore,
     id::ClusterId,
+    time::Timestamp,
     types::{Repository, Snapshot},
 };
 use swarm_proto::client::ControlClient;
@@ -34,8 +36,8 @@ impl Job<'_> {
     pub(super) fn open(&self, swarm: &ClusterId) -> anyhow::Result<()> {
         self.begin("opening the store", 0);
         let repository = self.restic.open(Repository::State);
-        let listed = repository.creating(|| repository.list_with_swarms())?;
-        let owner = listed.last().map_or(swarm.as_str(), |it| &it.1);
+        let listing = repository.creating(|| repository.list())?;
+        let owner = listing.owner.as_deref().unwrap_or(swarm.as_str());
         ensure!(
             owner == swarm.as_str(),
             "the store has the backups of another swarm, {owner}: give this one another path, or bring that one back with `restore --from`"
@@ -71,10 +73,12 @@ impl Job<'_> {
     }
 }
 
-/// Fetches the latest state, and returns it with its key. It writes nothing to the store. Blocks.
+/// Fetches the latest state up to a time, and returns it with its key. It writes nothing to the
+/// store. Blocks.
 pub(crate) fn fetch(
     options: &Options,
     store: BackupStore,
+    at: Option<Timestamp>,
     monitor: Monitor,
 ) -> anyhow::Result<(File, SecretKey)> {
     let restic = Restic::new(options, store, monitor)?;
@@ -82,11 +86,13 @@ pub(crate) fn fetch(
         restic.open(Repository::State),
         options.volume_disk().temporary()?,
     );
-    let latest = repository
-        .list()?
-        .into_iter()
-        .rfind(|snapshot| !snapshot.is_partial)
-        .context("the store has no backup yet")?;
+
+    let listing = repository.list()?;
+    let found = search_state(&listing.snapshots, at);
+    check_readable(&listing.unreadable, found.as_ref().ok().copied(), at)
+        .map_err(anyhow::Error::msg)?;
+    let latest = found.map_err(anyhow::Error::msg)?;
+
     repository.download(&latest.id, directory.path())?;
     Ok((
         File::open(directory.path().join(FILE))?,

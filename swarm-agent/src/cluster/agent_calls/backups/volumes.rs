@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use swarm_agent_core::volumes::{
-    backups::{Listings, Search, check_download, search},
+    backups::{Listings, Search, check_download, check_readable, search},
     check_only_tasks,
     keeper::BackupGroup,
     room,
@@ -18,7 +18,10 @@ use swarm_model::{
 use tokio::runtime::Handle;
 
 use super::Job;
-use crate::{restic::ResticError, worker::users_of};
+use crate::{
+    restic::{Listing, ResticError},
+    worker::users_of,
+};
 
 impl Job<'_> {
     pub(super) fn prepare(&self, volumes: &[String]) -> anyhow::Result<()> {
@@ -60,7 +63,7 @@ impl Job<'_> {
     }
 
     /// The snapshots of a volume. One without a repository has none.
-    pub(super) fn list(&self, volume: &str) -> anyhow::Result<Vec<Snapshot>> {
+    pub(super) fn list(&self, volume: &str) -> anyhow::Result<Listing> {
         ensure!(is_name(volume), "{volume:?} is not the name of a volume");
         self.begin(format!("listing the snapshots of {volume}"), 0);
         match self
@@ -68,20 +71,29 @@ impl Job<'_> {
             .open(Repository::Volume(volume.to_owned()))
             .list()
         {
-            Err(ResticError::NoRepository(_)) => Ok(Vec::new()),
+            Err(ResticError::NoRepository(_)) => Ok(Listing::default()),
             listed => Ok(listed?),
         }
     }
 
     pub(super) fn find(&self, request: &RestoreOrder) -> anyhow::Result<Vec<Snapshot>> {
         let mut all = Listings::new();
-        loop {
+        let mut unreadable = Vec::new();
+        let found = loop {
             match search(request, &all) {
-                Search::List(volume) => drop(all.insert(volume.clone(), self.list(&volume)?)),
-                Search::Found(snapshots) => return Ok(snapshots),
-                Search::Failed(reason) => bail!(reason),
+                Search::List(volume) => {
+                    let listing = self.list(&volume)?;
+                    unreadable.extend(listing.unreadable);
+                    all.insert(volume, listing.snapshots);
+                }
+                Search::Found(snapshots) => break Ok(snapshots),
+                Search::Failed(reason) => break Err(reason),
             }
-        }
+        };
+
+        let first = found.iter().flatten().next();
+        check_readable(&unreadable, first, request.at).map_err(anyhow::Error::msg)?;
+        found.map_err(anyhow::Error::msg)
     }
 
     /// Keeps the snapshots only once all are whole. Nothing that containers mount is touched.

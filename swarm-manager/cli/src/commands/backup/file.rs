@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use swarm_api::swarm::cluster::Swarm;
-use swarm_api::swarm::extensions::backup as names;
+use swarm_api::swarm::extensions::{backup as names, off_site::AT};
 use swarm_api::swarm::node::Node;
 use swarm_model::autolock::SecretKey;
 use swarm_model::requests::REJOIN_GRACE;
@@ -13,6 +13,7 @@ use crate::app::App;
 use crate::commands::files::{self, STANDARD, of_file};
 use crate::commands::prompt::read_key;
 use crate::commands::swarm::{availability, init::with_hint};
+use crate::commands::transfers::restore_time;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::values::input::{self, MAX_TEXT};
@@ -97,11 +98,13 @@ pub(super) async fn upload(
     body: Box<dyn std::io::Read + Send>,
 ) -> Result<String, CliError> {
     let availability = availability(matches)?;
+    let at = restore_time(app, matches)?;
     let query = [
         (names::LISTEN_ADDR, matches.text("listen-addr")),
         (names::ADVERTISE_ADDR, matches.text("advertise-addr")),
         (names::DATA_PATH_ADDR, matches.text("data-path-addr")),
         (names::AVAILABILITY, availability.as_str()),
+        (AT, at.as_str()),
     ];
     let node: String = (app.client.upload(path, &query, body, headers).await).map_err(with_hint)?;
     app.say(format_args!(

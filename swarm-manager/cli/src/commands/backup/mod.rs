@@ -54,7 +54,9 @@ fn restore_flags() -> Vec<Flag> {
         "Restore everything from the off-site store that this file of restic's variables names";
     let resume = "After --from: fetch the volumes and start the services";
     let finish = "After --resume: turn on cron jobs, the ingress address and backups";
+    let at = "With --from: take the last backup up to this time, or of this age";
     flags.extend([
+        flag("at", Kind::Text, at),
         flag("finish", Kind::Bool, finish),
         flag("from", Kind::Text, from),
         flag("key-file", Kind::Text, key),
@@ -78,7 +80,8 @@ async fn restore(app: &mut App, matches: &Matches) -> Outcome {
     ];
     let mut unused = addresses.into_iter().filter(|_| steps[2] || steps[3]);
     let key_file = Some("key-file").filter(|it| !steps[0] && matches.changed(it));
-    if let Some(name) = unused.find(|it| matches.changed(it)).or(key_file) {
+    let at = Some("at").filter(|name| !steps[1] && matches.changed(name));
+    if let Some(name) = unused.find(|it| matches.changed(it)).or(key_file).or(at) {
         return Err(CliError::refused(format!(
             "--{name} has no effect in this step of a restore"
         )));

@@ -11,7 +11,9 @@ use swarm_api::swarm::extensions::off_site::{Backups, Job, PATH};
 use crate::{
     app::App,
     error::CliError,
+    flags::Matches,
     format::{escape, human},
+    values::since,
 };
 
 const POLL: Duration = Duration::from_millis(200);
@@ -76,6 +78,25 @@ pub(crate) fn when(app: &App, stamp: Option<&str>) -> String {
     let zoned = at.map(|it| it.to_zoned_datetime(app.terminal.zone.clone()));
     zoned.map_or_else(String::new, |it| {
         it.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string()
+    })
+}
+
+/// The value of `--at`, as the API takes it. Empty without the flag.
+pub(crate) fn restore_time(app: &App, matches: &Matches) -> Result<String, CliError> {
+    let Some(given) = matches.given_text("at") else {
+        return Ok(String::new());
+    };
+    if given.is_empty() {
+        return Err(CliError::refused("--at is empty"));
+    }
+
+    // A short number is an age without its unit, not a Unix time.
+    let is_short_number = given.len() < 9 && given.bytes().all(|byte| byte.is_ascii_digit());
+    let at = since::parse(given, app.now(), &app.terminal.zone);
+    at.filter(|_| !is_short_number).ok_or_else(|| {
+        CliError::refused(format!(
+            "--at: {given:?} is neither a time like 2027-01-02T13:00 nor an age like 24h"
+        ))
     })
 }
 

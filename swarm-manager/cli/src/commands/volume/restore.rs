@@ -8,10 +8,9 @@ use swarm_api::swarm::extensions::{
 use super::homes::until_arrived;
 use crate::{
     app::App,
-    commands::transfers::{watch, when},
+    commands::transfers::{restore_time, watch, when},
     error::{CliError, Outcome},
     flags::{Flag, Kind, Matches, flag},
-    values::since,
 };
 
 pub(super) fn flags() -> Vec<Flag> {
@@ -25,26 +24,11 @@ pub(super) fn flags() -> Vec<Flag> {
 }
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
-    if let Some(name) = ["as", "at"]
-        .into_iter()
-        .find(|it| matches.changed(it) && matches.text(it).is_empty())
-    {
-        return Err(CliError::refused(format!("--{name} is empty")));
+    if matches.given_text("as") == Some("") {
+        return Err(CliError::refused("--as is empty"));
     }
-    let read = |given: &str| {
-        let at = since::parse(given, app.now(), &app.terminal.zone);
-        let at = at.filter(|_| given.contains(|it: char| !it.is_ascii_digit()) || given.len() >= 9);
-        at.ok_or_else(|| {
-            CliError::refused(format!(
-                "--at: {given:?} is neither a time like 2027-01-02T13:00 nor an age like 24h"
-            ))
-        })
-    };
-    let at = matches
-        .given_text("at")
-        .map(read)
-        .transpose()?
-        .unwrap_or_default();
+
+    let at = restore_time(app, matches)?;
     let query = [
         (AT, at.as_str()),
         (AS, matches.text("as")),

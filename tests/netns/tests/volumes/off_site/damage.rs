@@ -1,19 +1,24 @@
 //! Snapshots that are incomplete or unreadable. No restore takes or skips one silently.
 
 use std::os::unix::{
-    fs::{PermissionsExt as _, chown, symlink},
+    fs::{FileExt as _, PermissionsExt as _, chown, symlink},
     net::UnixListener,
 };
 
 use swarm_testkit::lab::find_binary;
+use swarm_tests_netns::object_store::variables;
 
 use super::*;
 
-/// Has host2 run a restic that cannot read other users' files, as it could not read a bad sector.
+/// Gives host2 a restic whose next upload cannot read other users' files, as it could not read a bad
+/// sector. Later uploads fail at once, so that no retry adds a snapshot.
 fn restrict_restic(swarm: &mut Swarm) {
     let restic = find_binary("restic-new").unwrap();
     let script = format!(
-        "#!/bin/sh\n[ $1 = backup ] && exec setpriv --bounding-set -dac_override,-dac_read_search {0} \"$@\"\nexec {0} \"$@\"\n",
+        r#"#!/bin/sh
+        [ $1 = backup ] || exec {0} "$@"
+        mkdir $0.used || exit 1
+        exec setpriv --bounding-set -dac_override,-dac_read_search {0} "$@""#,
         restic.display()
     );
     let wrapper = swarm.lab.directory().join("restricted-restic");
@@ -58,9 +63,6 @@ fn an_incomplete_snapshot_is_restored_only_for_a_rescue() {
     write_rows(&swarm, "2");
     let refused = refusal(swarm.manager(), "backup run");
     assert!(refused.contains("permission denied"), "{refused}");
-    // No retry may add a snapshot while the others are examined.
-    let opt_out = "service update --detach --label-add=swarm.volume.backup=none db";
-    swarm.run(opt_out).unwrap();
     let listed = swarm
         .run("backup ls --format={{.Files}},{{.Time}} data")
         .unwrap();
@@ -81,4 +83,57 @@ fn an_incomplete_snapshot_is_restored_only_for_a_rescue() {
     let refused = refusal(swarm.manager(), "volume restore --force data");
     assert!(refused.contains("is incomplete: it has"), "{refused}");
     assert_eq!(files_of(&swarm, "data"), ["rows=2", "table=1"]);
+}
+
+/// Overwrites four bytes of the latest snapshot file of a repository, and returns its name.
+fn damage_latest(repository: &std::path::Path) -> String {
+    let files = fs::read_dir(repository.join("snapshots")).unwrap();
+    let latest = files
+        .map(Result::unwrap)
+        .max_by_key(|file| file.metadata().unwrap().modified().unwrap())
+        .unwrap();
+
+    let file = fs::File::options().write(true).open(latest.path()).unwrap();
+    file.write_all_at(b"XXXX", 40).unwrap();
+    latest.file_name().into_string().unwrap()
+}
+
+/// Runs a restore that has to stop at a file, and then with the flag that its refusal names.
+fn restore_past(host: &Host, command: &str, file: &str) {
+    let refused = refusal(host, command);
+    assert!(refused.contains(file), "{refused}");
+
+    let flag = refused.split('`').nth(1).unwrap();
+    run(host, &format!("{command} {flag}")).unwrap();
+}
+
+#[test]
+fn a_damaged_snapshot_stops_a_restore_and_the_named_flag_takes_the_one_before() {
+    let swarm = add_database(swarm_beside(2, 1), "");
+    let store = swarm.lab.directory().join("store");
+    let file = swarm.lab.directory().join("backup.env");
+    fs::create_dir(&store).unwrap();
+    fs::write(&file, variables(&store.display().to_string())).unwrap();
+    swarm.run(&format!("{TURN_ON} {}", file.display())).unwrap();
+    back_up(&swarm);
+    write_rows(&swarm, "2");
+    swarm.run("network create --driver=overlay later").unwrap();
+    back_up(&swarm);
+
+    let of_volume = damage_latest(&store.join("volume-data"));
+    let of_state = damage_latest(&store.join("state"));
+    fs::remove_dir_all(swarm.manager().state_dir().join("restic-cache")).unwrap();
+
+    restore_past(swarm.manager(), "volume restore data --as=old", &of_volume);
+    assert_eq!(files_of(&swarm, "old"), ["rows=1"]);
+
+    let new = swarm.lab.host(3);
+    let recover = format!(
+        "restore --advertise-addr={} --from={}",
+        new.ip(),
+        file.display()
+    );
+    restore_past(new, &recover, &of_state);
+    assert_eq!(run(new, "service ls --format={{.Name}}").unwrap(), "db\n");
+    assert!(!run(new, "network ls").unwrap().contains("later"));
 }

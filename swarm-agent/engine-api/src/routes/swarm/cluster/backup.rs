@@ -15,7 +15,7 @@ use swarm_api::{
 use swarm_model::{autolock::SecretKey, backup_store::BackupStore};
 use tokio::sync::mpsc;
 
-use super::availability;
+use super::{availability, off_site::restore_time};
 use crate::{
     Api, HostRestore,
     http::{
@@ -71,9 +71,10 @@ pub(crate) async fn restore(
 pub(crate) async fn recover(State(api): State<Api>, query: Query, file: Bytes) -> HandlerResult {
     let store = BackupStore::parse(&file)
         .map_err(|error| HttpError::invalid(format!("cannot use the file: {error}")))?;
+    let at = restore_time(&query)?;
     let (mut chunks, (sender, receiver)) = (None, mpsc::channel(CHUNKS));
     let fetch = async || {
-        let (fetched, key) = api.swarm.fetch_backup(store).await?;
+        let (fetched, key) = api.swarm.fetch_backup(store, at).await?;
         chunks = Some(fetched);
         Ok(key)
     };

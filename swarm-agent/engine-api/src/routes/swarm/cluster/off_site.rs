@@ -12,6 +12,7 @@ use swarm_api::{
 use swarm_model::{
     agent_call::{AgentRequest, ReplyItem},
     requests::BackupChange,
+    time::Timestamp,
     types::{RestoreOrder, Volume},
 };
 
@@ -92,6 +93,12 @@ pub(crate) async fn finish(State(api): State<Api>) -> HandlerResult {
     change(&api, BackupChange::Finish).await
 }
 
+/// The latest time of the snapshot that a restore takes, if the request has one.
+pub(super) fn restore_time(query: &Query) -> Result<Option<Timestamp>, HttpError> {
+    let is_given = query.get(AT).is_some_and(|text| !text.is_empty());
+    is_given.then(|| time(query, AT)).transpose()
+}
+
 pub(crate) async fn restore(
     State(api): State<Api>,
     Path(volume): Path<String>,
@@ -100,11 +107,7 @@ pub(crate) async fn restore(
     audit::named(&volume);
     let request = RestoreOrder {
         volume,
-        at: query
-            .get(AT)
-            .is_some_and(|it| !it.is_empty())
-            .then(|| time(&query, AT))
-            .transpose()?,
+        at: restore_time(&query)?,
         new_name: query.get(AS).cloned().unwrap_or_default(),
         is_forced: flag(&query, FORCE),
     };

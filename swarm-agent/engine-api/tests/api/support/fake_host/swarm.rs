@@ -62,6 +62,7 @@ impl Swarm for FakeHost {
     async fn fetch_backup(
         &self,
         _store: swarm_model::backup_store::BackupStore,
+        _at: Option<swarm_model::time::Timestamp>,
     ) -> Result<(FileStream, SecretKey)> {
         Err(HttpError::new(502, "the store has no backup yet").into())
     }
