@@ -288,10 +288,23 @@ impl Opened<'_> {
         self.run(&["check", &subset], TRANSFER_TIMEOUT).map(drop)
     }
 
-    /// Removes snapshots, and the data that only they have.
-    pub(crate) fn forget(&self, ids: &[String]) -> Result<(), ResticError> {
-        let mut arguments = vec!["forget", "--prune", "--"];
+    /// Removes snapshots, and returns those that the store has kept. Up to 0.18, restic exits with 0
+    /// if a store refuses the deletion (<https://github.com/restic/restic/issues/5233>).
+    pub(crate) fn forget(&self, ids: &[String]) -> Result<Vec<String>, ResticError> {
+        let mut arguments = vec!["forget", "--"];
         arguments.extend(ids.iter().map(String::as_str));
-        self.run(&arguments, TRANSFER_TIMEOUT).map(drop)
+        match self.run(&arguments, TRANSFER_TIMEOUT) {
+            Ok(_) | Err(ResticError::Partial(..)) => {}
+            Err(error) => return Err(error),
+        }
+
+        let mut kept = self.snapshot_files()?;
+        kept.retain(|id| ids.contains(id));
+        Ok(kept)
+    }
+
+    /// Removes the data that no snapshot has.
+    pub(crate) fn prune(&self) -> Result<(), ResticError> {
+        self.run(&["prune"], TRANSFER_TIMEOUT).map(drop)
     }
 }

@@ -3,7 +3,7 @@
 //! | label | of | effect |
 //! |---|---|---|
 //! | `swarm.backup.schedule=@daily` | a secret | turns backups on, to the store that the secret names |
-//! | `swarm.backup.keep=7d,4w,6m` | that secret | the snapshots that stay |
+//! | `swarm.backup.keep=7d,4w,6m` | that secret | the snapshots that stay, or `all` |
 //! | `swarm.volume.backup=none` | a service | its volumes are left out |
 
 use alloc::{format, string::String};
@@ -18,6 +18,8 @@ use crate::{time::Timestamp, types::Labels};
 pub const SCHEDULE: &str = "swarm.backup.schedule";
 /// The label with a [`Retention`].
 pub const KEEP: &str = "swarm.backup.keep";
+/// The value of [`KEEP`] for an append-only store: nothing is removed.
+pub const KEEP_ALL: &str = "all";
 /// The label with which a service opts out.
 pub const OPT_OUT: &str = "swarm.volume.backup";
 
@@ -62,10 +64,14 @@ pub fn schedule(labels: &Labels) -> Result<Option<Schedule>, String> {
     labels.get(SCHEDULE).map(read).transpose()
 }
 
-/// The retention of a secret with these labels.
-pub fn retention(labels: &Labels) -> Result<Retention, String> {
+/// The retention of a secret with these labels. `None` if all snapshots stay.
+pub fn retention(labels: &Labels) -> Result<Option<Retention>, String> {
     let text = labels.get(KEEP).and_then(|it| given(it));
     let text = text.unwrap_or("7d,4w,6m");
+    if text == KEEP_ALL {
+        return Ok(None);
+    }
+
     let mut keep = Retention::default();
     let mut read = |part: &str| {
         let (number, unit) = part.split_at_checked(part.len().checked_sub(1)?)?;
@@ -81,10 +87,10 @@ pub fn retention(labels: &Labels) -> Result<Retention, String> {
         (core::mem::replace(count, number) == 0).then_some(())
     };
     if text.split(',').all(|part| read(part.trim()).is_some()) {
-        return Ok(keep);
+        return Ok(Some(keep));
     }
     Err(format!(
-        "label {KEEP}: {text:?} is not a list like 7d,4w,6m: each of h, d, w, m (months) and y may stand once, after a number above zero"
+        "label {KEEP}: {text:?} is neither {KEEP_ALL} nor a list like 7d,4w,6m: each of h, d, w, m (months) and y may stand once, after a number above zero"
     ))
 }
 
@@ -106,7 +112,7 @@ mod tests {
     #[test]
     fn a_retention_names_each_unit_once_with_a_number_above_zero() {
         let read = |text: &str| {
-            let keep = retention(&[(KEEP.into(), text.into())].into()).ok()?;
+            let keep = retention(&[(KEEP.into(), text.into())].into()).ok()??;
             Some([keep.hours, keep.days, keep.weeks, keep.months, keep.years])
         };
         assert_eq!(read(""), Some([0, 7, 4, 6, 0]));

@@ -384,7 +384,7 @@ pub const LABELS: &[Label] = &[
         name: backup::KEEP,
         of: &[Secret],
         value: Some((
-            "counts of `h`, `d`, `w`, `m`, `y`; default `7d,4w,6m`",
+            "`all`, or counts of `h`, `d`, `w`, `m`, `y`; default `7d,4w,6m`",
             |it| text(backup::retention(it)),
         )),
         effect: "The hours, days, weeks, months and years of which the last snapshot stays.",

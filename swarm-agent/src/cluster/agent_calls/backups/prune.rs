@@ -4,7 +4,7 @@ use swarm_agent_core::volumes::backups::{Listings, expired};
 use swarm_executor_base::sys::time::now;
 use swarm_model::{
     agent_call::{BackupOutcome, PruneTarget, Pruned},
-    labels::backup::Retention,
+    labels::backup::{KEEP, KEEP_ALL, Retention},
     types::Repository,
 };
 
@@ -65,13 +65,24 @@ impl Job<'_> {
         missing.retain(|id| own.iter().all(|it| it.id != *id));
         let keep = keep.filter(|_| missing.is_empty());
         let old = keep.map(|it| expired(key(target), all, (it, &target.protected), now()));
+
+        let mut error = String::new();
         if let Some(old) = old.filter(|it| !it.is_empty()) {
             self.begin(format!("pruning {}", target.repository), 0);
-            repository.forget(&old)?;
-            own.retain(|it| !old.contains(&it.id));
+            let kept = repository.forget(&old)?;
+            own.retain(|snapshot| !old.contains(&snapshot.id) || kept.contains(&snapshot.id));
+
+            if kept.is_empty() {
+                repository.prune()?;
+            } else {
+                error = format!(
+                    "the store has refused to delete expired snapshots: if it is append-only, run `swarm-manager secret update --label-add {KEEP}={KEEP_ALL} SECRET`"
+                );
+            }
         }
+
         Ok(Pruned {
-            error: String::new(),
+            error,
             missing,
             count: own.len() as u64,
             oldest: own.iter().map(|it| it.time).min().unwrap_or_default(),

@@ -207,11 +207,13 @@ fn note_pruned(archive: &mut Archive, run: &BackupRun, target: &PruneTarget, res
     {
         archive.error = VANISHED.into();
     }
-    if !result.error.is_empty() {
-        return;
+
+    // A job that could not list the repository has counted nothing.
+    if result.error.is_empty() || result.count > 0 {
+        archive.count = result.count;
+        archive.oldest = result.oldest;
     }
-    (archive.count, archive.oldest) = (result.count, result.oldest);
-    if target.part != 0 {
+    if result.error.is_empty() && target.part != 0 {
         (archive.checks, archive.checked) = (archive.checks.wrapping_add(1), run.round_started);
     }
 }

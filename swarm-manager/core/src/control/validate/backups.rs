@@ -5,9 +5,10 @@ use alloc::format;
 use swarm_model::{
     backup_store::{BackupStore, InvalidStore},
     error::ControlError,
-    labels::backup::SCHEDULE,
+    feature_level,
+    labels::backup::{KEEP, KEEP_ALL, SCHEDULE, retention},
     store::Store,
-    types::{FileData, FileKind, FileSpec, ServiceSpec, StoredFile},
+    types::{FeatureLevel, FileData, FileKind, FileSpec, ServiceSpec, StoredFile},
 };
 
 use super::invalid;
@@ -29,6 +30,8 @@ pub(in crate::control) fn check_file(
         )));
     }
     BackupStore::parse(spec.data.bytes()).map_err(|error| unusable(name, &error))?;
+    check_retention(store, spec)?;
+
     let mut others = store.current_files(kind).map(|it| &it.spec);
     if let Some(other) = others.find(|it| is_labelled(it) && it.annotations.name != *name) {
         let other = &other.annotations.name;
@@ -48,6 +51,17 @@ pub(in crate::control) fn check_file(
         Some(service) => Err(mounted(name, &service.spec)),
         None => Ok(()),
     }
+}
+
+/// Refuses to keep all snapshots while a manager of 0.6.0 could lead, which would make no backups.
+fn check_retention(store: &Store, spec: &FileSpec) -> Result<(), ControlError> {
+    const NEEDED: FeatureLevel = FeatureLevel(7);
+    let keeps_all = retention(&spec.annotations.labels) == Ok(None);
+    if keeps_all && feature_level::of(store) < NEEDED {
+        let what = format!("label {KEEP}={KEEP_ALL}");
+        return Err(feature_level::not_yet(&what, NEEDED));
+    }
+    Ok(())
 }
 
 /// Refuses content for a secret with these labels from which a shell would get other values.

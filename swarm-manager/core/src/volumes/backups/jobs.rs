@@ -69,7 +69,7 @@ pub fn jobs(store: &Store) -> Vec<DueJob> {
         BackupPhase::State => due.push(DueJob::of_leader(BackupJob::SaveState { run, swarm })),
         // A restore takes no lock, so that read-only keys do. Pruning would move its data.
         BackupPhase::Pruning if !backups.restores.iter().any(VolumeRestore::is_pending) => {
-            let keep = settings(store).map(|it| it.keep);
+            let keep = settings(store).and_then(|settings| settings.keep);
             due.extend(prunes(store, backups, keep).map(DueJob::of_leader));
         }
         BackupPhase::Pruning | BackupPhase::Idle => {}
@@ -152,7 +152,7 @@ fn prunes<'s>(
             protected: saved.filter(|it| !it.is_empty()).collect(),
             ..target(Repository::Images, &backups.image_archive)
         }]),
-        keep: Some(Retention::default()),
+        keep: keep.map(|_| Retention::default()),
     };
     let state = BackupJob::Prune {
         targets: Vec::from([target(Repository::State, &backups.state)]),

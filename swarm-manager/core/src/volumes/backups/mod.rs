@@ -43,7 +43,8 @@ pub use jobs::{DueJob, call_for, jobs};
 pub(crate) struct Settings<'s> {
     pub(crate) secret: &'s StoredFile,
     pub(crate) schedule: Schedule,
-    pub(crate) keep: Retention,
+    /// `None` if all snapshots stay.
+    pub(crate) keep: Option<Retention>,
 }
 
 /// Whether a secret has the label that turns backups on.

@@ -6,7 +6,6 @@ use std::os::unix::{
 };
 
 use swarm_testkit::lab::find_binary;
-use swarm_tests_netns::object_store::variables;
 
 use super::*;
 
@@ -86,7 +85,7 @@ fn an_incomplete_snapshot_is_restored_only_for_a_rescue() {
 }
 
 /// Overwrites four bytes of the latest snapshot file of a repository, and returns its name.
-fn damage_latest(repository: &std::path::Path) -> String {
+fn damage_latest(repository: &Path) -> String {
     let files = fs::read_dir(repository.join("snapshots")).unwrap();
     let latest = files
         .map(Result::unwrap)
@@ -111,11 +110,7 @@ fn restore_past(host: &Host, command: &str, file: &str) {
 fn a_damaged_snapshot_stops_a_restore_and_the_named_flag_takes_the_one_before() {
     let swarm = add_database(swarm_beside(2, 1), "");
     let store = swarm.lab.directory().join("store");
-    let file = swarm.lab.directory().join("backup.env");
-    fs::create_dir(&store).unwrap();
-    fs::write(&file, variables(&store.display().to_string())).unwrap();
-    swarm.run(&format!("{TURN_ON} {}", file.display())).unwrap();
-    back_up(&swarm);
+    let file = turn_on_with_directory(&swarm, &store);
     write_rows(&swarm, "2");
     swarm.run("network create --driver=overlay later").unwrap();
     back_up(&swarm);

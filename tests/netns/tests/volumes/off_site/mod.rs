@@ -1,13 +1,16 @@
 //! Off-site backups, with restic and an S3 server.
 
+mod append_only;
 mod damage;
 mod faults;
 mod recovery;
 mod releases;
 mod restores;
 
+use std::path::{Path, PathBuf};
+
 use swarm_testkit::lab::Plan;
-use swarm_tests_netns::object_store::{ObjectStore, lab_with_restic};
+use swarm_tests_netns::object_store::{ObjectStore, lab_with_restic, variables};
 
 use super::*;
 
@@ -38,6 +41,17 @@ fn backed_up(others: usize, flags: &str) -> (Swarm, ObjectStore) {
         .unwrap();
     back_up(&swarm);
     (swarm, store)
+}
+
+/// Turns backups on with a new directory as their store, and returns the secret's file.
+fn turn_on_with_directory(swarm: &Swarm, store: &Path) -> PathBuf {
+    let file = swarm.lab.directory().join("backup.env");
+    fs::create_dir(store).unwrap();
+    fs::write(&file, variables(&store.display().to_string())).unwrap();
+
+    swarm.run(&format!("{TURN_ON} {}", file.display())).unwrap();
+    back_up(swarm);
+    file
 }
 
 fn back_up(swarm: &Swarm) {

@@ -328,3 +328,44 @@ fn the_secret_is_removed_only_after_the_backups_are_turned_off() {
     assert_eq!(world.work(), "");
     assert_eq!(world.problems(), [""; 0]);
 }
+
+#[test]
+fn a_store_that_refuses_deletions_is_counted_and_reported_until_all_snapshots_are_kept() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+
+    world.run_with(false, |_, outcome| {
+        for pruned in &mut outcome.pruned {
+            pruned.error = "refused".into();
+            pruned.count = 5;
+        }
+    });
+    assert_eq!(world.volume().backup.as_ref().unwrap().count, 5);
+    assert_eq!(world.problems().len(), 2);
+
+    let keep_all = [(SCHEDULE, "@daily"), (KEEP, "all")];
+    world.relabel(&keep_all).unwrap();
+    assert!(
+        world
+            .run_with(false, |_, _| {})
+            .ends_with("SaveState Check Check")
+    );
+    assert_eq!(world.problems(), [""; 0]);
+}
+
+#[test]
+fn all_snapshots_are_kept_only_once_every_manager_knows_that_value() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    let Cluster { store, now, .. } = &world.cluster;
+    let mut cluster = store.cluster().unwrap().clone();
+    cluster.feature_level = swarm_model::floor::FLOOR;
+    let mut draft = swarm_model::store::Draft::new(store, *now);
+    draft.put_cluster(cluster);
+    let lowered = draft.into_transaction();
+    world.cluster.commit(lowered);
+
+    let refusal = world
+        .relabel(&[(SCHEDULE, "@daily"), (KEEP, "all")])
+        .unwrap_err();
+
+    assert!(refusal.message.contains("needs version 0.7.0"), "{refusal}");
+}
