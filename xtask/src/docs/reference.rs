@@ -16,10 +16,11 @@ use crate::{
 
 /// The manager's commands that Docker lacks, or that have flags of our own. A group stands for all
 /// of its commands.
-const OWN_COMMANDS: &str = "backup, ban, capture, config update, drops, flows, import docker, map, \
-    network test, node stats, policy, recover, restore, secret update, service exec, \
-    service rebalance, service stats, stack config, stack deploy, status, swarm init, \
-    swarm update, top, ui, user, verify, volume adopt, volume ls, volume move, volume sync";
+const OWN_COMMANDS: &str = "backup, backup ls, backup run, ban, capture, config update, drops, \
+    flows, import docker, map, network test, node stats, policy, recover, restore, secret update, \
+    service exec, service rebalance, service stats, stack config, stack deploy, status, \
+    swarm init, swarm update, top, ui, user, verify, volume adopt, volume ls, volume move, \
+    volume restore, volume sync";
 
 /// Builds the binaries and rewrites the generated parts.
 pub(crate) fn run() -> anyhow::Result<()> {
