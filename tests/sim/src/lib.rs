@@ -27,7 +27,9 @@ pub use env::{Feature, Sabotage};
 pub use invariants::moves_end::Moves;
 pub use scenarios::large_service::a_small_service_beside_a_huge_one;
 
-pub use scenarios::concurrent_membership::a_demotion_during_a_join;
+pub use scenarios::concurrent_membership::{
+    a_demotion_during_a_join, a_leave_during_writes_to_its_node,
+};
 pub use scenarios::run::{Options, Outcome, has_volumes, run};
 pub use scenarios::scheduling::stacks::ordinary_stacks;
 pub use scenarios::settings::changing_settings;

@@ -54,9 +54,7 @@ impl<P: Platform> RaftNode<P> {
         };
         self.admit_member(node, raft_id, member, reachable).await?;
         let status = ManagerStatus::new(raft_id, addr);
-        let transaction =
-            control::set_manager(&self.store().read(), node, Some(status), self.now())?;
-        self.propose(transaction).await?;
+        self.record_manager(node, Some(status)).await?;
         tracing::info!(%node, raft_id, %addr, "manager joined");
         Ok(raft_id)
     }
@@ -117,6 +115,19 @@ impl<P: Platform> RaftNode<P> {
         self.add_voter(raft_id, member).await
     }
 
+    /// Notes a change of the membership in its node, to which the controllers may be writing too.
+    async fn record_manager(
+        &self,
+        node: &NodeId,
+        status: Option<ManagerStatus>,
+    ) -> Result<(), ControlError> {
+        let decide = |store: &Store, now| {
+            let transaction = control::set_manager(store, node, status.clone(), now)?;
+            Ok(((), transaction))
+        };
+        write(self, decide).await.map(drop)
+    }
+
     /// Removes a node from the list of nodes if it could not join as what it asked for.
     async fn remove_unjoined_node(&self, node: &NodeId) {
         let decide = |store: &Store, now| {
@@ -147,7 +158,6 @@ impl<P: Platform> RaftNode<P> {
             ));
         }
         self.remove_member(*raft_id).await?;
-        let transaction = control::set_manager(&self.store().read(), node, None, self.now())?;
-        self.propose(transaction).await
+        self.record_manager(node, None).await
     }
 }

@@ -1,5 +1,4 @@
-//! Two changes of the set of managers at once, without any fault: the one that had to wait is
-//! carried out afterwards.
+//! A change of the set of managers beside another change, without any fault. Both are carried out.
 
 use std::sync::Arc;
 
@@ -8,6 +7,8 @@ use openraft::AsyncRuntime as _;
 use swarm_model::{
     error::{Code, ControlError},
     feature_level::CURRENT,
+    id::NodeId,
+    store::{Object, Transaction},
     types::Role,
 };
 
@@ -101,4 +102,45 @@ fn move_in_vain(
             .trace(format_args!("a move ends: {joined:?}"));
     });
     Ok(refuse)
+}
+
+/// A manager leaves while its node is written to, as when the leader changes the node's state.
+pub fn a_leave_during_writes_to_its_node(seed: u64) -> Result<(), String> {
+    let env = Env::new(seed, None, false);
+    let cluster = Cluster::new(env, HOSTS);
+    let outcome = SimRuntime::with_seed(seed).block_on(leave_during_writes(&cluster));
+    cluster.break_cycles();
+    outcome
+}
+
+async fn leave_during_writes(cluster: &Arc<Cluster>) -> Result<(), String> {
+    set_up(cluster).await?;
+    let leader = cluster.leader().ok_or("no leader")?;
+    let mut managers = cluster.managers().into_iter();
+    let leaving = managers.find(|host| *host != leader.host);
+    let node = &cluster.host(leaving.ok_or("too few managers")?).node_id;
+
+    let is_member = || {
+        let mut members = leader.raft.members().into_values();
+        members.any(|member| member.node_id == node.as_str())
+    };
+    let writes = async {
+        while is_member() && rewrite_node(&leader, node).await.is_ok() {}
+        // This write follows the removal in the log, and is uncommitted when the leave goes on.
+        drop(rewrite_node(&leader, node).await);
+    };
+
+    let (left, ()) = futures::join!(leader.raft.leave(node), writes);
+    left.map_err(|error| error.message)
+}
+
+/// Gives a node a new version.
+async fn rewrite_node(leader: &Process, id: &NodeId) -> Result<(), String> {
+    let node = leader.store().read().node(id).cloned();
+    let node = node.ok_or("the node is gone")?;
+
+    let version = node.meta.version;
+    let transaction = Transaction::new(leader.raft.now()).put(Object::Node(node), version);
+    let written = leader.raft.propose(transaction).await;
+    written.map_err(|error| error.message)
 }

@@ -15,8 +15,8 @@ use std::{
 };
 
 use swarm_tests_sim::{
-    Options, Sabotage, a_demotion_during_a_join, a_small_service_beside_a_huge_one,
-    changing_settings, has_volumes, run, suspended_managers,
+    Options, Sabotage, a_demotion_during_a_join, a_leave_during_writes_to_its_node,
+    a_small_service_beside_a_huge_one, changing_settings, has_volumes, run, suspended_managers,
 };
 
 /// The seeds of the mixed scenario.
@@ -144,6 +144,17 @@ fn only_agents_that_wait_for_a_suspended_manager_are_marked_down() {
 fn a_postponed_change_of_the_managers_is_carried_out() {
     for seed in 0..5 {
         assert_eq!(a_demotion_during_a_join(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_change_of_the_managers_is_recorded_although_its_node_is_being_written_to() {
+    for seed in 0..5 {
+        assert_eq!(
+            a_leave_during_writes_to_its_node(seed),
+            Ok(()),
+            "seed {seed}"
+        );
     }
 }
 
