@@ -1,4 +1,4 @@
-//! Keeps managers below the [floor](swarm_model::floor) out of this one's quorum. Their replies
+//! Keeps managers below the [`floor`] out of this one's quorum. Their replies
 //! count neither as votes nor as acknowledgements, so a leader of this release has a majority that
 //! reads the floor. They get no entries and no snapshot, which they would store without the fields
 //! that they do not know.

@@ -1,4 +1,4 @@
-//! Nodes whose release is below the [floor](swarm_model::floor). Such an agent gets no session, so
+//! Nodes whose release is below the [`floor`]. Such an agent gets no session, so
 //! the leader can neither see nor stop its containers, and a replacement would run beside them.
 //!
 //! Each refused request therefore counts as a sign of life. The node is stored as disconnected,
