@@ -12,7 +12,7 @@ use rustix::io::Errno;
 pub(crate) const BLOCK_BYTES: usize = 64 * 1024;
 pub(crate) const BLOCK: u64 = BLOCK_BYTES as u64;
 /// What the receiver compares and writes at once, and so the smallest hole that it keeps.
-const PAGE_BYTES: usize = 4096;
+pub(crate) const PAGE_BYTES: usize = 4096;
 
 static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 

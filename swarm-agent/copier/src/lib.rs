@@ -11,7 +11,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `local`, `fingerprint` | both ends in one process; whether a tree has changed |
+//! | `local`, `fingerprint`, `holes` | both ends in one process; whether a tree has changed; holes in place of zeros |
 //! | `sender`, `receiver` | the two ends |
 //! | `attributes`, `blocks`, `extents`, `walk` | a file's metadata; its content; its layout; a tree in the order of names |
 //! | `frame`, `spool` | the stream's format; temporary data that may exceed memory |
@@ -21,6 +21,7 @@ mod blocks;
 mod extents;
 mod fingerprint;
 mod frame;
+mod holes;
 mod local;
 mod receiver;
 mod sender;
@@ -31,6 +32,7 @@ mod walk;
 
 pub use fingerprint::{Fingerprint, fingerprint};
 pub use frame::Summary;
+pub use holes::punch_holes;
 pub use local::{copy, copy_with};
 pub use receiver::{Unsynced, receive, receive_unsynced};
 pub use sender::{Pass, Snapshot, clone_time, has_reflinks, send};

@@ -46,7 +46,7 @@ pub use swarm_agent_logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use swarm_agent_logs::{LogLine, LogLosses, LogQuery, LogSource, LogStream};
 pub use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
 pub use swarm_agent_volumes::{Staging, Volume, VolumeDisk};
-pub use swarm_executor_base::sys::keyed_lock::KeyedLock;
+pub use swarm_executor_base::sys::{file_system::FileSystem, keyed_lock::KeyedLock};
 pub use swarm_executor_base::{Error, PullFailure, UserError, proxy::Proxies};
 pub use swarm_model::{image_reference::ImageReference, time::Timestamp};
 

@@ -10,6 +10,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use swarm_agent_core::volumes::room::NoRoom;
 use swarm_model::{agent_call::BackupProgress, types::BackupFault};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -41,6 +42,8 @@ pub(crate) enum ResticError {
     Failed(String, String),
     #[error("restic {0} has done only a part: {1}")]
     Partial(String, String),
+    #[error(transparent)]
+    NoRoom(#[from] NoRoom),
     #[error("the job was cancelled")]
     Cancelled,
     #[error("cannot run restic")]

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context as _, anyhow, ensure};
 use nix::{
     sys::{
         prctl::set_pdeathsig,
@@ -24,8 +24,11 @@ use procfs_core::{
     process::{Io, Schedstat, Stat},
 };
 use serde::Deserialize;
-use swarm_agent_core::volumes::backups::{Watchdog, Work};
-use swarm_agent_executor::Staging;
+use swarm_agent_core::volumes::{
+    backups::{Watchdog, Work},
+    room,
+};
+use swarm_agent_executor::{FileSystem, Staging, VolumeDisk};
 use swarm_model::{backup_store::BackupStore, types::Repository};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
@@ -77,6 +80,8 @@ pub(super) struct Invocation<'a> {
     pub(super) input: &'a str,
     /// The time without any work after which the store counts as gone.
     pub(super) timeout: Duration,
+    /// The disk that the command must not fill.
+    pub(super) disk: Option<&'a VolumeDisk>,
 }
 
 /// The members of the lines of `--json` that matter here.
@@ -102,19 +107,17 @@ pub(super) struct Output {
 }
 
 impl Restic {
-    /// Fails unless a restic is installed that is new enough. A store's directory must exist, because
-    /// restic would make it on the host's own disk if the share is not mounted.
+    /// Fails unless a restic is installed that is new enough, and a store's directory exists.
     pub(crate) fn new(
         options: &Options,
         store: BackupStore,
         monitor: Monitor,
     ) -> anyhow::Result<Self> {
         version(&options.restic_path).map_err(|error| anyhow!("{:#}: {ADVICE}", anyhow!(error)))?;
-        if let Some(path) = store.directory().filter(|it| !Path::new(it).is_dir()) {
-            bail!(
-                "the store {path} is not a directory on this node: mount its share, or create it there"
-            );
+        if let Some(path) = store.directory() {
+            Handle::current().block_on(check_directory(path, &monitor))?;
         }
+
         Ok(Self {
             binary: options.restic_path.clone(),
             cache: options.state_dir.join("restic-cache"),
@@ -133,7 +136,9 @@ impl Restic {
             if let Some(pid) = child.id().filter(|_| supervised.is_err()) {
                 kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).map_err(io::Error::from)?;
                 if timeout(EXIT_TIMEOUT, child.wait()).await.is_err() {
-                    child.kill().await?;
+                    // A process that waits for a hung share ends only when that replies.
+                    child.start_kill()?;
+                    drop(timeout(EXIT_TIMEOUT, child.wait()).await);
                 }
             }
             supervised
@@ -222,6 +227,7 @@ impl Restic {
                 _ = ticks.tick() => {
                     let idle = watchdog.observe(work(pid, output.done_bytes), began.elapsed());
                     self.report(&output, idle, invocation.timeout)?;
+                    invocation.disk.map_or(Ok(()), check_reserve)?;
                 }
             }
         }
@@ -299,6 +305,30 @@ impl Output {
             self.last_error = Some(Instant::now());
         }
     }
+}
+
+/// Fails unless a store's directory exists, because restic would make it on the host's own disk if
+/// the share is not mounted. A share that hangs holds up no job that has been cancelled.
+async fn check_directory(path: &str, monitor: &Monitor) -> anyhow::Result<()> {
+    let (share, directory) = (FileSystem::at(path), PathBuf::from(path));
+    let found = share.look_up(move || directory.is_dir());
+    let found = monitor.cancelled.run_until_cancelled(found).await;
+
+    let is_directory = found
+        .ok_or(ResticError::Cancelled)?
+        .with_context(|| format!("cannot open the store {path}"))?;
+    ensure!(
+        is_directory,
+        "the store {path} is not a directory on this node: mount its share, or create it there"
+    );
+    Ok(())
+}
+
+/// Ends a download that has used up the reserve of its disk. restic fills small holes, so a snapshot
+/// may take more than the volume did.
+fn check_reserve(disk: &VolumeDisk) -> Result<(), ResticError> {
+    let usage = disk.usage().map_err(io::Error::other)?;
+    Ok(room::standby_reserve(usage)?)
 }
 
 /// The counters of a process, see proc_pid_io(5) and proc_pid_stat(5). They are zero once it

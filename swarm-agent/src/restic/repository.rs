@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, ffi::OsStr, path::Path, time::Duration};
 
 use anyhow::Context as _;
 use serde::Deserialize;
+use swarm_agent_executor::VolumeDisk;
 use swarm_api::json::rfc3339;
 use swarm_model::{
     agent_call::CHECK_PARTS,
@@ -32,6 +33,7 @@ pub(crate) struct Opened<'r> {
     restic: &'r Restic,
     repository: Repository,
     password: &'r str,
+    disk: Option<&'r VolumeDisk>,
 }
 
 /// The snapshots in a repository.
@@ -100,11 +102,20 @@ impl Restic {
             restic: self,
             repository,
             password,
+            disk: None,
         }
     }
 }
 
-impl Opened<'_> {
+impl<'r> Opened<'r> {
+    /// Has each command fail before it fills this disk.
+    pub(crate) fn sparing(self, disk: &'r VolumeDisk) -> Self {
+        Self {
+            disk: Some(disk),
+            ..self
+        }
+    }
+
     /// Runs a command. After a stale lock it runs once more.
     fn run_in(
         &self,
@@ -120,6 +131,7 @@ impl Opened<'_> {
             directory,
             input,
             timeout,
+            disk: self.disk,
         };
         match self.restic.run(invocation) {
             Err(ResticError::Locked(..)) => {

@@ -9,7 +9,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swarm_agent_copier::apparent_bytes;
+use swarm_agent_copier::{allocated_bytes, apparent_bytes, punch_holes};
 use swarm_agent_core::volumes::standby::is_journal;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;
@@ -40,6 +40,15 @@ impl Staging {
         // The snapshot comes from another node, and a link in its place must not be followed.
         labels(&self.0).map_err(Error::file("read the snapshot in", &self.0))?;
         Ok(data_bytes(&self.0.join("_data")))
+    }
+
+    /// Makes holes of the zeros in a fetched snapshot, if that takes more than the `space` of its
+    /// volume. restic restores only the holes that cover a whole chunk, or its start.
+    pub fn shrink_to(&self, space: u64) {
+        let data = self.0.join("_data");
+        if allocated_bytes(&data) > space {
+            punch_holes(&data);
+        }
     }
 }
 

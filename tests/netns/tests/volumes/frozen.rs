@@ -18,18 +18,18 @@ use super::*;
 
 /// Requests of linux/fuse.h.
 const STATFS: u32 = 17;
-const INIT: u32 = 26;
+pub(super) const INIT: u32 = 26;
 const OPENDIR: u32 = 27;
 
 /// An empty file system that reads no requests after the first of one kind.
-struct Freezing {
+pub(super) struct Freezing {
     point: PathBuf,
     /// It returns the device, so that this stays open.
     server: JoinHandle<File>,
 }
 
 impl Freezing {
-    fn mount(point: PathBuf, last: u32) -> Self {
+    pub(super) fn mount(point: PathBuf, last: u32) -> Self {
         let device = File::options().read(true).write(true).open("/dev/fuse");
         let device = device.unwrap();
         let fd = device.as_raw_fd();

@@ -121,8 +121,10 @@ impl Job<'_> {
             self.begin(format!("fetching {}", snapshot.volume), snapshot.space);
             let directory = disk.temporary()?;
             self.keyed(&snapshot.volume)?
+                .sparing(&disk)
                 .download(&snapshot.id, directory.path())?;
             check_download(snapshot, directory.fetched_bytes()?).map_err(anyhow::Error::msg)?;
+            directory.shrink_to(snapshot.space);
             fetched.push((name, directory));
         }
         check_names()?;

@@ -181,6 +181,23 @@ fn a_store_that_hangs_is_full_or_is_damaged_and_a_wrong_password_are_named() {
 }
 
 #[test]
+fn a_share_that_hangs_is_reported_and_holds_up_no_other_store() {
+    let swarm = swarm_beside(1, 0);
+    let [share, healthy] = ["share", "healthy"].map(|name| swarm.lab.directory().join(name));
+    let store = |path: &Path| variables(&path.display().to_string());
+    turn_on_with_directory(&swarm, &healthy);
+    fs::create_dir(&share).unwrap();
+    let _hung = frozen::Freezing::mount(share.clone(), frozen::INIT);
+
+    set_store(&swarm, &store(&share.join("store")));
+    until_status(swarm.manager(), "its file system has not responded");
+
+    request_run(&swarm);
+    set_store(&swarm, &store(&healthy));
+    back_up(&swarm);
+}
+
+#[test]
 fn a_group_without_time_room_or_restic_is_skipped_and_the_rest_is_saved() {
     let mut lab = lab_with_restic(&Plan::from_environment(2).unwrap()).unwrap();
     let _disk = Disk::at(&lab.host(2).state_dir().join("containers/volumes"), 1024).unwrap();

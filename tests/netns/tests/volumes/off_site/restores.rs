@@ -1,6 +1,6 @@
 //! Runs, their lists, and the restores of single volumes.
 
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, chown};
 
 use swarm_tests_netns::object_store::KEYS;
 
@@ -84,6 +84,24 @@ fn yesterdays_data_comes_back_beside_todays_or_in_its_place() {
     let printed = swarm.run("backup run").and_then(|_| swarm.run("backup ls"));
     assert!(!printed.unwrap().contains("shrunk"));
     assert_keys_are_nowhere(&swarm, &store);
+}
+
+#[test]
+fn a_sparse_file_is_restored_with_its_holes() {
+    let swarm = add_database(swarm_beside(2, 0), "");
+    let original = data_dir(&swarm, 2).join("disk");
+    let file = fs::File::create(&original).unwrap();
+    for offset in (0..32 << 20).step_by(256 << 10) {
+        file.write_all_at(&[1; 4096], offset).unwrap();
+    }
+    turn_on_with_directory(&swarm, &swarm.lab.directory().join("store"));
+
+    swarm.run("volume restore --as=copy data").unwrap();
+
+    let restored = volumes_dir(&swarm, 2).join("copy/_data/disk");
+    let bytes = fs::metadata(&restored).unwrap().blocks() * 512;
+    assert!(bytes < 1 << 20, "{bytes}");
+    assert!(fs::read(restored).unwrap() == fs::read(original).unwrap());
 }
 
 fn assert_manual_restores_without_us(store: &ObjectStore) {
