@@ -1,4 +1,4 @@
-//! The writable mounts of services that no run saves.
+//! The mounts of services that no run saves: the writable ones, and named local volumes.
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
@@ -27,7 +27,10 @@ pub(super) fn uncovered(store: &Store) -> Vec<UncoveredMount> {
         let running = tasks.filter(|it| it.is_wanted() && it.status.state == TaskState::Running);
         for task in running.chain([&next]) {
             let mounts = task.spec.container.mounts.iter().enumerate();
-            for (index, mount) in mounts.filter(|it| !it.1.read_only) {
+            for (index, mount) in mounts {
+                if mount.read_only && !is_unsaved_volume(store, task, index, mount) {
+                    continue;
+                }
                 if let Some(reason) = reason(&draft, service, task, (index, mount)) {
                     add(&mount.target, reason);
                 }
@@ -51,6 +54,18 @@ pub(super) fn uncovered(store: &Store) -> Vec<UncoveredMount> {
         }
     }
     found.into_iter().collect()
+}
+
+/// Whether a mount is a named local volume of which no copy is saved. One that tasks only read was
+/// filled by hand, and may exist nowhere else.
+fn is_unsaved_volume(store: &Store, task: &Task, index: usize, mount: &Mount) -> bool {
+    let MountKind::Volume(volume) = &mount.kind else {
+        return false;
+    };
+    let own = mounted(task).into_iter().find(|own| own.index == index);
+    let record = own.and_then(|own| store.volume(&own.name));
+
+    !volume.source.is_empty() && volume.is_directory() && !record.is_some_and(Volume::is_backed_up)
 }
 
 /// The copies that writers have left, as after a drain. A run saves only that of the home.

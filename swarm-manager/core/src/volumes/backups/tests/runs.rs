@@ -227,6 +227,29 @@ fn every_writable_mount_is_saved_or_listed_and_an_opt_out_outlasts_its_service()
 }
 
 #[test]
+fn a_volume_that_replicas_only_read_is_listed_unless_its_writers_copy_is_saved() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    let mut readers = service_spec("web", 2);
+    for name in ["site", "data"] {
+        readers.task.container.mounts.push(Mount {
+            target: format!("/{name}"),
+            read_only: true,
+            ..mount(name)
+        });
+    }
+    world.create(readers);
+
+    let uncovered = world.report().uncovered;
+    assert!(!uncovered.is_empty());
+    for mount in uncovered {
+        assert!(
+            mount.reason.starts_with("volume site has no home"),
+            "{mount:?}"
+        );
+    }
+}
+
+#[test]
 fn the_secret_is_refused_if_it_is_faulty_a_second_one_or_mounted() {
     let mut world = World::new();
     let with = |name: &str, value: &str| {
