@@ -33,7 +33,7 @@ const ELSEWHERE: [(&str, &str); 19] = [
     ),
     (
         "swarm_model::types",
-        "Volume VolumeData VolumePolicy VolumeUser ReplicaCopy SearchReply VolumeMove MovePhase MoveRetry OldCopy OtherCopy Recheck LaterCopy Standby CycleFault Generation VolumeAccess AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
+        "Volume VolumeData VolumePolicy VolumeUser ReplicaCopy SearchReply VolumeMove MovePhase MoveRetry OldCopy OtherCopy Recheck LaterCopy Standby Watch WatchState CycleFault Generation VolumeAccess AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
     ),
     (
         "swarm_model::matrix",
@@ -127,7 +127,6 @@ const KEPT: [(&str, &[&str]); 12] = [
             "removed",
             "removed_networks",
             "backups",
-            "feature_level",
         ],
     ),
     ("JobStatus", &["is_rollback"]),

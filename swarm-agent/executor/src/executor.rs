@@ -15,7 +15,9 @@ use swarm_agent_logs::{LogLosses, LogQuery, LogSource, LogStream};
 use swarm_model::devices::HostAccess;
 use swarm_model::health_check::{Health, HealthPlan, HealthStatus};
 use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::ProgramKind;
 use swarm_model::types::{ContainerSpec, LogDriver, ResourceRequirements, VolumeDriver};
+use swarm_model::volumes::{kind_of_command, tunes_image_command};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec};
@@ -256,6 +258,7 @@ pub struct EffectiveConfig {
     /// Where the image declares volumes.
     pub volumes: Vec<String>,
     /// The rest is the image's.
+    program_kind: ProgramKind,
     env: Vec<String>,
     labels: BTreeMap<String, String>,
     user: String,
@@ -274,6 +277,7 @@ impl EffectiveConfig {
             entrypoint_words: entrypoint.iter().skip_while(|word| word.is_empty()).count(),
             exposed_ports: image.exposed_ports.clone(),
             volumes: image.volumes.clone(),
+            program_kind: kind_of_command(&[&image.entrypoint[..], &image.cmd].concat()),
             env: image.env.clone(),
             labels: image.labels.clone(),
             user: image.user.clone(),
@@ -385,6 +389,15 @@ impl Container {
             targets.any(|target| Path::new(target) == Path::new(path))
         };
         self.effective.volumes.iter().find(|path| !is_mounted(path))
+    }
+
+    /// The kind of its program. The entrypoints of images put their program before mere options.
+    pub fn program_kind(&self) -> ProgramKind {
+        let of_image = self.effective.program_kind;
+        if tunes_image_command(&self.spec) && !of_image.is_other() {
+            return of_image;
+        }
+        kind_of_command(&self.command)
     }
 }
 

@@ -103,24 +103,32 @@ impl Volumes for LocalHost {
     }
 
     fn service_of(&self, name: &str) -> Option<String> {
-        let parts = self.member.parts();
-        if self
-            .member
-            .phase
-            .sessions()
-            .is_some_and(|it| it.borrow().opened > 0)
-        {
-            return self.member.phase.volumes().service_of(name);
-        }
-        // Either file names the node, and the other may be why it has not started.
-        let node = parts.state.node().ok().flatten().map(|it| it.node_id);
-        let node = node.or_else(|| Some(parts.key.peer().ok()?.node_id))?;
-        VolumeRecords::stored(node, &parts.state.assignments().ok()??).service_of(name)
+        self.volume_records()?.service_of(name)
     }
 
     fn is_kept(&self, name: &str) -> bool {
         let stamp = self.member.parts().options.volume_disk().stamp(name);
         stamp.map_or(true, |it| it.is_some_and(|it| it.is_kept || it.sealed != 0))
+            || (self.volume_records()).is_some_and(|records| records.has_replica_data(name))
+    }
+}
+
+impl LocalHost {
+    /// The records that the managers have assigned, or before the first session the stored ones.
+    fn volume_records(&self) -> Option<VolumeRecords> {
+        let sessions = self.member.phase.sessions();
+        if sessions.is_some_and(|sessions| sessions.borrow().opened > 0) {
+            return Some(self.member.phase.volumes());
+        }
+
+        // Either file names the node, and the other may be why it has not started.
+        let parts = self.member.parts();
+        let node = parts.state.node().ok().flatten().map(|state| state.node_id);
+        let node = node.or_else(|| Some(parts.key.peer().ok()?.node_id))?;
+        Some(VolumeRecords::stored(
+            node,
+            &parts.state.assignments().ok()??,
+        ))
     }
 }
 

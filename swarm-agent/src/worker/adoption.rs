@@ -60,19 +60,19 @@ impl Worker {
                 // Waiting for the container returns its exit code, or that this is not known.
                 Status::Exited { .. } | Status::Lost { .. } => ContainerState::Exited { code: 0 },
             };
-            found.insert(
-                container.id.to_string(),
-                (state, container.image_volume().is_some()),
-            );
             self.adopt_by_label(&container);
+            found.insert(container.id.to_string(), (state, container));
         }
         for local in self.local.values_mut() {
-            let (container, image_volume) = found.get(&local.container_id).copied().unzip();
-            // Agents before 0.4.0 have not noted it.
-            if let Some(status) = &mut local.status.container {
-                status.image_volume |= image_volume.unwrap_or_default();
+            let found = found.get(&local.container_id);
+            // The stored states of earlier releases lack these.
+            if let Some(status) = &mut local.status.container
+                && let Some((_, container)) = found
+            {
+                status.image_volume |= container.image_volume().is_some();
+                status.program_kind = container.program_kind();
             }
-            let state = adopt(local.status.state, container);
+            let state = adopt(local.status.state, found.map(|(state, _)| *state));
             if state == TaskState::Failed && local.status.state != TaskState::Failed {
                 let text = "container vanished while the agent was away";
                 local

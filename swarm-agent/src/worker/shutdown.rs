@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Shutdown {
     began: Instant,
+    /// When the last task ended, or was given up.
+    idle_since: Option<Instant>,
     ticks: Interval,
     /// Taken when the last task has ended.
     done: Option<oneshot::Sender<()>>,
@@ -34,6 +36,7 @@ impl Shutdown {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             began: Instant::now(),
+            idle_since: None,
             ticks,
             done: Some(done),
         }
@@ -79,6 +82,14 @@ impl Worker {
         {
             return;
         }
+
+        let shutdown = self.shutdown.as_mut();
+        let idle_since =
+            shutdown.map(|shutdown| *shutdown.idle_since.get_or_insert_with(Instant::now));
+        if idle_since.is_some_and(|since| self.host.volumes.delay_shutdown(since.elapsed())) {
+            return;
+        }
+
         for (task, _) in left {
             warn!(task = %task.id, name = task.name(), "the task does not exit; continuing the shutdown");
         }

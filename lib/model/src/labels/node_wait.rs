@@ -19,9 +19,12 @@ use crate::{
 
 /// The label of a service.
 pub const WAIT: &str = "swarm.node.wait";
-/// How long a task without the label waits for the home of its volume, as Kubernetes waits for a
-/// node.
+/// How long a task without the label waits for the home of its volume under the policy `none`, as
+/// Kubernetes waits for a node.
 pub const AT_HOME: Duration = Duration::from_mins(5);
+/// The same for a task that fails over under `auto`. A lost host is down after 2.5 s, and Docker
+/// replaces its tasks after 15 s.
+pub const BEFORE_FAILOVER: Duration = Duration::from_secs(12);
 /// The value of [`WAIT`] without an end.
 pub(super) const ALWAYS: &str = "always";
 /// Stands for [`ALWAYS`]: a century.

@@ -323,11 +323,11 @@ pub const LABELS: &[Label] = &[
     Label {
         name: volume::POLICY,
         of: &[Service, Swarm],
-        value: Some(("`keep`, `move`, `cache` or `none`", |it| {
+        value: Some(("`auto`, `keep`, `move`, `cache` or `none`", |it| {
             text(volume::check(it))
         })),
         effect: "Whether tasks [stay with their volumes](../run/volumes.md#volume-policies), and \
-            whether a drain moves the data. The swarm's label is the default.",
+            whether a drain moves the data. The default is the swarm's label, or `auto`.",
         ..PLAIN
     },
     Label {

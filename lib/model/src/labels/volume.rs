@@ -3,10 +3,11 @@
 //!
 //! | label | effect |
 //! |---|---|
+//! | `swarm.volume.policy=auto` | the default: data that exists once moves with its tasks, or they wait for it |
 //! | `swarm.volume.policy=keep` | tasks run only where their data is |
 //! | `swarm.volume.policy=move` | the same, and a drain moves the data |
 //! | `swarm.volume.policy=cache` | tasks are placed without regard to their volumes |
-//! | `swarm.volume.policy=none` | as without a label and without a default |
+//! | `swarm.volume.policy=none` | tasks prefer the node with their data, and start without it elsewhere |
 //! | `swarm.volume.writers=many` | all instances of the service may write to one copy; it has no default |
 //! | `swarm.volume.writers=one` | all other writers wait |
 //! | `swarm.volume.max-downtime=2m` | a move that keeps the tasks stopped for longer is aborted |
@@ -21,11 +22,13 @@ use swarm_go::value::given;
 use super::{cron::Schedule, node_wait::duration};
 use crate::{
     time::Timestamp,
-    types::{Cluster, Labels, VolumePolicy},
+    types::{Cluster, FeatureLevel, Labels, VolumePolicy},
 };
 
 /// The label with a [`VolumePolicy`].
 pub const POLICY: &str = "swarm.volume.policy";
+/// The feature level of [`VolumePolicy::Auto`]. Below it, the default is `none`.
+pub const AUTO_LEVEL: FeatureLevel = FeatureLevel(7);
 /// The label that limits the last pass of a move.
 pub const MAX_DOWNTIME: &str = "swarm.volume.max-downtime";
 /// The label that consents to several writers.
@@ -43,7 +46,7 @@ pub const DEFAULT_MAX_FREEZE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidLabel {
     /// Of [`POLICY`].
-    #[error("label {POLICY}: {0:?} is not one of keep, move, cache and none")]
+    #[error("label {POLICY}: {0:?} is not one of auto, keep, move, cache and none")]
     Policy(String),
     /// Of [`WRITERS`].
     #[error("label {WRITERS}: {0:?} is neither one nor many")]
@@ -60,7 +63,12 @@ pub enum InvalidLabel {
 }
 
 fn parse_policy(value: &str) -> Option<VolumePolicy> {
-    let all = [VolumePolicy::Keep, VolumePolicy::Move, VolumePolicy::Cache];
+    let all = [
+        VolumePolicy::Auto,
+        VolumePolicy::Keep,
+        VolumePolicy::Move,
+        VolumePolicy::Cache,
+    ];
     let named = all.into_iter().find(|policy| policy.name() == value);
     named.or_else(|| (value == "none").then_some(VolumePolicy::Prefer))
 }
@@ -99,7 +107,13 @@ fn value<'a>(name: &str, labels: &'a Labels, swarm: Option<&'a Cluster>) -> Opti
 /// The policy of a service with these labels.
 pub fn policy(labels: &Labels, swarm: Option<&Cluster>) -> VolumePolicy {
     let policy = value(POLICY, labels, swarm).and_then(parse_policy);
-    policy.unwrap_or_default()
+    let has_auto = swarm.is_none_or(|swarm| swarm.feature_level >= AUTO_LEVEL);
+    let policy = policy.unwrap_or(VolumePolicy::Auto);
+
+    if policy == VolumePolicy::Auto && !has_auto {
+        return VolumePolicy::Prefer;
+    }
+    policy
 }
 
 /// The consent to several writers, if the service has the label [`WRITERS`].
@@ -111,10 +125,9 @@ pub fn has_many_writers(labels: &Labels) -> Option<bool> {
     }
 }
 
-/// How long a move may keep the tasks of a service stopped.
-pub fn max_downtime(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
-    let limit = value(MAX_DOWNTIME, labels, swarm).and_then(duration);
-    limit.unwrap_or(DEFAULT_MAX_DOWNTIME)
+/// How long a move may keep the tasks of a service stopped, if a label says so.
+pub fn max_downtime(labels: &Labels, swarm: Option<&Cluster>) -> Option<Duration> {
+    value(MAX_DOWNTIME, labels, swarm).and_then(duration)
 }
 
 /// The schedule of a service's standby copies.

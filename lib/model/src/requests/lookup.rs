@@ -120,6 +120,26 @@ pub fn find_node<'a>(store: &'a Store, given: &str) -> Result<&'a Node, ControlE
     )
 }
 
+/// The argument by which an advised command names a node: its hostname, or its identifier if that
+/// name is not its alone.
+pub fn node_argument<'a>(store: &Store, node: &'a Node) -> &'a str {
+    let hostname = node
+        .description
+        .as_ref()
+        .map(|description| description.hostname.as_str());
+    let is_unique = |name: &&str| {
+        let mut others = store.nodes().filter(|other| other.id != node.id);
+        !others.any(|other| {
+            let description = other.description.as_ref();
+            other.spec.annotations.name == *name
+                || description.is_some_and(|description| description.hostname == *name)
+        })
+    };
+    hostname
+        .filter(is_unique)
+        .unwrap_or_else(|| node.id.as_str())
+}
+
 /// The task a user names: by identifier, its prefix, or the name `service.slot.id` or
 /// `service.slot` of a task (`service.node` of a global service's).
 pub fn find_task<'a>(store: &'a Store, given: &str) -> Result<&'a Task, ControlError> {

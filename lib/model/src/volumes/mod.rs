@@ -10,9 +10,10 @@ mod user;
 mod warnings;
 
 pub use mounts::{
-    MAX_TRACKED_REPLICAS, Mounted, followed, is_name, live_tasks, mounted, policy_for, policy_of,
-    prototype,
+    MAX_TRACKED_REPLICAS, Mounted, followed, follows_at_rest, is_name, live_tasks, mounted,
+    policy_for, policy_of, prototype,
 };
+pub use program::{kind_of_command, kind_of_task, tunes_image_command};
 pub use report::{VolumeFact, VolumeReport};
 pub use shrinkage::shrinkage;
 pub use uncovered::{image_volume, is_stateless, is_volatile, local_data};

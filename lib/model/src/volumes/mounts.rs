@@ -122,24 +122,41 @@ pub fn policy_for(
     mount: &Mounted,
     slot: Option<u64>,
 ) -> Option<VolumePolicy> {
-    let tasks = service.spec.mode.concurrent_tasks()?;
-    let (own, volume) = (policy_of(draft, service), draft.volume(&mount.name));
+    let own = policy_of(draft, service);
+    let volume = draft.volume(&mount.name);
     let policy = volume.map_or(own, |volume| volume.policy().max(own));
-    let user = volume.and_then(|it| it.user(&service.spec.annotations.name));
+
+    let is_moving = volume.is_some_and(|volume| volume.moving.is_some());
+    let is_followed =
+        policy.requires_home() || is_moving || follows_at_rest(draft, service, mount, slot);
+    let is_shared = volume.is_some_and(|volume| volume.data == VolumeData::Shared);
+    (is_followed && !is_shared && !service.spec.mode.is_per_node()).then_some(policy)
+}
+
+/// Whether `auto` or `none` has the task of a slot, or of any slot, follow a volume that is not moving.
+pub fn follows_at_rest(
+    draft: &Draft<'_>,
+    service: &Service,
+    mount: &Mounted,
+    slot: Option<u64>,
+) -> bool {
+    let Some(tasks) = service.spec.mode.concurrent_tasks() else {
+        return false;
+    };
+    let volume = draft.volume(&mount.name);
+    let user = volume.and_then(|volume| volume.user(&service.spec.annotations.name));
+
     let is_tracked = tasks <= MAX_TRACKED_REPLICAS;
     let lowest = u64::from(!service.spec.mode.is_job());
-    let first = user.map_or_else(|| is_tracked.then_some(lowest), |it| it.slot);
+    let first = user.map_or_else(|| is_tracked.then_some(lowest), |user| user.slot);
     let is_first = mount.is_writable
-        && slot.map_or_else(|| is_tracked || first.is_some(), |it| first == Some(it));
+        && slot.map_or_else(|| is_tracked || first.is_some(), |slot| first == Some(slot));
     // With `writers=one`, further replicas follow the volume in order to wait for it.
     let has_label = labels::volume::has_many_writers(&service.spec.annotations.labels)
         .is_some_and(|is_many| is_many || mount.is_writable);
-    let is_followed = policy.is_strict()
-        || volume.is_some_and(|volume| volume.moving.is_some())
-        || (own == VolumePolicy::Prefer
-            && (tasks <= 1 || mount.is_per_slot || has_label || is_first));
-    let is_shared = volume.is_some_and(|volume| volume.data == VolumeData::Shared);
-    (is_followed && !is_shared).then_some(policy)
+
+    policy_of(draft, service) != VolumePolicy::Cache
+        && (tasks <= 1 || mount.is_per_slot || has_label || is_first)
 }
 
 /// The volumes that a task follows, each with its policy.

@@ -1,8 +1,13 @@
-//! The hash by which two services that write to a volume count as replicas of one.
+//! The program that a service runs: its kind, and the hash by which two services that write to a
+//! volume count as replicas of one.
 
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
 
-use crate::{hash, image_reference::ImageReference, types::ContainerSpec};
+use crate::{
+    hash,
+    image_reference::ImageReference,
+    types::{ContainerSpec, ProgramKind, Task},
+};
 
 /// The servers that the images of databases run by default.
 const DATABASES: [&str; 8] = [
@@ -15,6 +20,8 @@ const DATABASES: [&str; 8] = [
     "redis-server",
     "valkey-server",
 ];
+
+const PROXIES: [&str; 4] = ["caddy", "haproxy", "nginx", "traefik"];
 
 /// Programs that run the rest of their command line.
 const WRAPPERS: [&str; 8] = [
@@ -46,11 +53,52 @@ pub(super) fn program(container: &ContainerSpec, target: &str, subpath: &str) ->
 
 /// Whether the command only tunes or wraps the one of the image.
 fn is_own_command(command: &str) -> bool {
-    let script = command.replace("\\\n", " ");
-    script.starts_with('-') || script.split([';', '&', '|', '\n']).any(starts_database)
+    command.starts_with('-') || kind_of_script(command) == ProgramKind::Database
 }
 
-fn starts_database(statement: &str) -> bool {
+/// Whether a container runs its image's default command, with at most options of its own.
+pub fn tunes_image_command(container: &ContainerSpec) -> bool {
+    let first = container.args.first();
+    container.command.is_empty() && first.is_none_or(|word| word.starts_with('-'))
+}
+
+/// The kind of the program that a command line starts, also through a shell or an entrypoint script.
+pub fn kind_of_command(words: &[String]) -> ProgramKind {
+    kind_of_script(&words.join("\0"))
+}
+
+/// The kind of a task's program, by its own command or else by its node's report.
+pub fn kind_of_task(task: &Task) -> ProgramKind {
+    let own = kind_of_spec(&task.spec.container);
+    match &task.status.container {
+        Some(container) if own.is_other() => container.program_kind,
+        Some(_) | None => own,
+    }
+}
+
+/// The kind of the program that a specification names. Only a node knows the image's default.
+pub(super) fn kind_of_spec(container: &ContainerSpec) -> ProgramKind {
+    if tunes_image_command(container) {
+        return ProgramKind::Other;
+    }
+    kind_of_command(&[&container.command[..], &container.args].concat())
+}
+
+/// A script that starts anything beside a proxy is none, because the other program may have data.
+fn kind_of_script(command: &str) -> ProgramKind {
+    let script = command.replace("\\\n", " ");
+    let statements = script.split([';', '&', '|', '\n']);
+    let programs: Vec<&str> = statements.filter_map(program_of).collect();
+
+    match programs[..] {
+        _ if programs.iter().any(|name| DATABASES.contains(name)) => ProgramKind::Database,
+        [only] if PROXIES.contains(&only) => ProgramKind::Proxy,
+        _ => ProgramKind::Other,
+    }
+}
+
+/// The name of the program that a statement of a script starts.
+fn program_of(statement: &str) -> Option<&str> {
     let mut words = statement
         .split(['\0', ' ', '\t', '"', '\''])
         .filter(|it| !it.is_empty());
@@ -63,15 +111,42 @@ fn starts_database(statement: &str) -> bool {
         } else if USER_SWITCHES.contains(&name) {
             words.find(|it| !it.starts_with('-'));
         } else if !is_wrapper && !word.starts_with('-') && !word.contains('=') {
-            return DATABASES.contains(&name);
+            return Some(name);
         }
     }
-    false
+    None
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_own_command;
+    use super::{ProgramKind, is_own_command, kind_of_script};
+
+    #[test]
+    fn a_proxy_is_one_only_if_its_command_starts_nothing_else() {
+        for (command, kind) in [
+            ("/entrypoint.sh\0traefik", ProgramKind::Proxy),
+            (
+                "/docker-entrypoint.sh\0nginx\0-g\0daemon off;",
+                ProgramKind::Proxy,
+            ),
+            (
+                "caddy\0run\0--config\0/etc/caddy/Caddyfile",
+                ProgramKind::Proxy,
+            ),
+            (
+                "docker-entrypoint.sh\0haproxy\0-f\0/etc/haproxy.cfg",
+                ProgramKind::Proxy,
+            ),
+            (
+                "sh\0-c\0php-fpm -D && nginx -g 'daemon off;'",
+                ProgramKind::Other,
+            ),
+            ("sh\0-c\0redis-server & nginx", ProgramKind::Database),
+            ("certbot\0--nginx", ProgramKind::Other),
+        ] {
+            assert_eq!(kind_of_script(command), kind, "{command}");
+        }
+    }
 
     #[test]
     fn a_wrapped_server_is_the_images_own_command_and_a_client_is_not() {

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{CycleFault, Generation, Volume};
+use crate::types::{CycleFault, Generation, Volume, Watch};
 use crate::{id::VolumeId, types::Labels};
 
 /// A node's report about a volume.
@@ -76,6 +76,10 @@ pub enum VolumeFact {
         /// The kind of that error.
         fault: CycleFault,
     },
+    /// The home's knowledge of the changes of a volume that it watches.
+    Watched(Watch),
+    /// A former home has writes that the automatic promotion lacks.
+    Diverged,
     /// The reply to a [`crate::types::Recheck`].
     Rechecked {
         /// The epoch in which the node has last become the home, or 0.
@@ -88,8 +92,11 @@ pub enum VolumeFact {
 }
 
 impl VolumeFact {
-    /// Whether it says nothing about the node's own volume of the name.
+    /// Whether it concerns only the volume's standby copy.
     pub const fn is_of_standby(&self) -> bool {
-        matches!(self, Self::Standby(_) | Self::CycleEnded { .. })
+        matches!(
+            self,
+            Self::Standby(_) | Self::CycleEnded { .. } | Self::Watched(_)
+        )
     }
 }

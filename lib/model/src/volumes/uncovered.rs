@@ -1,5 +1,5 @@
 //! The data of a service that no move takes along. Under `keep` and `move` it holds the task on its
-//! node.
+//! node, and under `auto` the task prefers that node.
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -7,7 +7,7 @@ use super::mounts::{mounted, prototype};
 use crate::{
     constraint::Constraint,
     labels::volume::{STANDBY, standby},
-    types::{ContainerSpec, MountKind, Node, Service, ServiceSpec, Task, VolumeMount},
+    types::{ContainerSpec, MountKind, Node, Service, ServiceSpec, Task, VolumeMount, is_below},
 };
 
 /// Directories whose content belongs to the running host, such as its sockets and devices.
@@ -18,7 +18,7 @@ const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/tmp", "/var/run"
 pub fn local_data(container: &ContainerSpec) -> impl Iterator<Item = String> {
     let writable = container.mounts.iter().filter(|mount| !mount.read_only);
     writable.filter_map(|mount| match &mount.kind {
-        MountKind::Bind(bind) if !is_volatile(&bind.source) => {
+        MountKind::Bind(bind) if !is_volatile(&bind.source) && !is_socket(&bind.source) => {
             Some(format!("the bind mount at {}", mount.target))
         }
         MountKind::Volume(volume) if has_local_device(volume) => {
@@ -30,11 +30,12 @@ pub fn local_data(container: &ContainerSpec) -> impl Iterator<Item = String> {
 
 /// Whether a path of the host is in a directory whose content ends with the running host.
 pub fn is_volatile(path: &str) -> bool {
-    let is_below = |top| {
-        path.strip_prefix(top)
-            .is_some_and(|it| it.is_empty() || it.starts_with('/'))
-    };
-    VOLATILE.into_iter().any(is_below)
+    let mut directories = VOLATILE.into_iter();
+    directories.any(|directory| is_below(path, directory))
+}
+
+fn is_socket(path: &str) -> bool {
+    matches!(path.rsplit_once('.'), Some((_, "sock" | "socket")))
 }
 
 /// The device of a share begins with `:`, `//` or a host.

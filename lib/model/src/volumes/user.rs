@@ -2,7 +2,10 @@
 
 use alloc::string::String;
 
-use super::{Mounted, program::program};
+use super::{
+    Mounted,
+    program::{kind_of_spec, program},
+};
 use crate::{
     labels::volume::{POLICY, has_many_writers, policy},
     types::{
@@ -30,10 +33,22 @@ pub fn user_of(
         user.policy = user.policy.max(VolumePolicy::Prefer);
     }
     user.access = access(spec, volume, mount, user.policy);
+    user.has_replicas = spec.mode.concurrent_tasks() > Some(1)
+        && !mount.is_per_slot
+        && has_many_writers(labels).is_none();
+
     if let Some((target, mount)) = container.mounts.get(mount.index).and_then(as_volume) {
         (user.source, user.target) = (mount.source.clone(), target.into());
         user.program = (!spec.mode.is_job()).then(|| program(container, target, &mount.subpath));
     }
+
+    // What a node has reported holds for every service with the same image and command.
+    let mut known = volume.users.iter();
+    let reported = known.find(|other| {
+        user.program.is_some() && other.program == user.program && !other.program_kind.is_other()
+    });
+    user.program_kind =
+        reported.map_or_else(|| kind_of_spec(container), |other| other.program_kind);
     user
 }
 
@@ -47,16 +62,16 @@ fn as_volume(mount: &Mount) -> Option<(&str, &VolumeMount)> {
 /// The writers that an earlier release has brought together stay together.
 fn access(spec: &ServiceSpec, volume: &Volume, mount: &Mounted, own: VolumePolicy) -> VolumeAccess {
     let name = &spec.annotations.name;
-    let is_strict = volume.policy().max(own).is_strict();
+    let has_one_writer = volume.policy().max(own).admits_one_writer();
     let is_second = volume.users.first().is_some_and(|it| it.service != *name);
     let has_replicas = spec.mode.concurrent_tasks() > Some(1) && !mount.is_per_slot;
     let stored = volume.user(name).map(|it| it.access);
     match (has_many_writers(&spec.annotations.labels), stored) {
         _ if !mount.is_writable => VolumeAccess::ReadOnly,
-        _ if own == VolumePolicy::Cache && !is_strict => VolumeAccess::Shared,
+        _ if own == VolumePolicy::Cache && !has_one_writer => VolumeAccess::Shared,
         (Some(true), _) => VolumeAccess::Shared,
         (None, Some(kept @ (VolumeAccess::Colocated | VolumeAccess::Inherited))) => kept,
-        (None, Some(VolumeAccess::Unknown)) if is_strict && (is_second || has_replicas) => {
+        (None, Some(VolumeAccess::Unknown)) if has_one_writer && (is_second || has_replicas) => {
             VolumeAccess::Inherited
         }
         (None, Some(VolumeAccess::Unknown)) if is_second => VolumeAccess::Colocated,

@@ -13,8 +13,8 @@ use crate::{
     store::Store,
     types::{
         Availability, Cluster, Condition, ConditionKind, MountKind, MoveRetry, Node, NodeState,
-        Service, ServiceSpec, Task, UpdateOrder, Volume, VolumeAccess, VolumeData, VolumePolicy,
-        VolumeUser,
+        Protection, Service, ServiceSpec, Task, UpdateOrder, Volume, VolumeAccess, VolumeData,
+        VolumePolicy, VolumeUser,
     },
 };
 
@@ -29,7 +29,7 @@ fn warning(text: String) -> Condition {
 fn of_move(store: &Store, volume: &Volume) -> Option<Condition> {
     let name = &volume.name;
     let Some(moving) = &volume.moving else {
-        let has_failed = volume.policy() == VolumePolicy::Move
+        let has_failed = volume.moves_with_tasks()
             && volume.retry != MoveRetry::default()
             && !volume.message.is_empty();
         return has_failed.then(|| warning(format!("volume {name}: {}", volume.message)));
@@ -69,6 +69,12 @@ pub fn of_copies(store: &Store, volume: &Volume) -> Option<String> {
         return Some(format!(
             "volume {name} has replaced volume {}, whose data is on {}: mount that one again, or accept this with `volume adopt {name} {home}`",
             old.name, old.hostname
+        ));
+    }
+    if !volume.set_aside_on.is_empty() {
+        let former = &volume.set_aside_on;
+        return Some(format!(
+            "volume {name} has failed over without its last writes, which {former} keeps in a volume {name}.aside-ID: `volume adopt {name} {home}` accepts that"
         ));
     }
     let lost = Some(&volume.lost_on).filter(|it| !it.is_empty())?;
@@ -118,7 +124,7 @@ pub fn of_task(store: &Store, task: &Task) -> Vec<Condition> {
     };
     for volume in mounted(task).iter().filter_map(|it| store.volume(&it.name)) {
         let (name, home) = (&volume.name, &volume.hostname);
-        let is_kept = volume.policy().is_strict() && volume.data == VolumeData::Present;
+        let is_kept = volume.policy().requires_home() && volume.data == VolumeData::Present;
         let is_told = task.missing_data().iter().any(|it| it.subject == *name);
         if volume.node == task.node {
             warnings.extend(of_move(store, volume));
@@ -139,7 +145,7 @@ pub fn of_task(store: &Store, task: &Task) -> Vec<Condition> {
         }
         warnings.extend(of_recheck(store, volume).map(warning));
     }
-    if labels::volume::policy(&service.spec.annotations.labels, store.cluster()).is_strict() {
+    if labels::volume::policy(&service.spec.annotations.labels, store.cluster()).requires_home() {
         warnings.extend(of_uncovered(store, task).map(warning));
     }
     warnings
@@ -204,25 +210,25 @@ fn collect(
         for mount in mounts.filter(|mount| slot == 1 || mount.is_per_slot) {
             let volume = volumes.iter().find(|volume| volume.name == mount.name);
             let policy = volume.map_or(own, |volume| volume.policy().max(own));
-            if own == VolumePolicy::Cache && !policy.is_strict() {
+            if own == VolumePolicy::Cache && !policy.requires_home() {
                 continue;
             }
             if let Some(shared) = volume.filter(|it| it.data == VolumeData::Shared) {
-                warnings.extend((!policy.is_strict()).then(|| of_shared(shared)));
+                warnings.extend((!policy.requires_home()).then(|| of_shared(shared)));
                 continue;
             }
             if slot == 1 {
                 let blank = Volume::default();
                 let record = volume.unwrap_or(&blank);
                 let user = user_of((spec, &spec.task.container), Some(swarm), record, &mount);
-                warnings.extend(of_writers(spec, &mount, (record, &user), policy));
+                warnings.extend(of_writers(spec, &mount, (record, &user), policy, nodes));
                 let old = replaced_by(spec, (record, &user), volumes.iter());
                 warnings.extend(old.map(|old| of_replacement(&mount, old)));
             }
             if checks_homes
-                && tasks.is_some_and(|it| it == 1 || mount.is_per_slot || policy.is_strict())
+                && tasks.is_some_and(|it| it == 1 || mount.is_per_slot || policy.requires_home())
             {
-                warnings.extend(volume.and_then(|volume| away(spec, volume, policy, nodes)));
+                warnings.extend(volume.and_then(|volume| away(spec, volume, own, nodes)));
             }
         }
     }
@@ -243,7 +249,7 @@ fn not_covered(spec: &ServiceSpec, policy: VolumePolicy) -> Vec<String> {
         )
     });
     let mut warnings: Vec<String> = of_plugins.collect();
-    if !policy.is_strict() || spec.mode.is_per_node() {
+    if !policy.requires_home() || spec.mode.is_per_node() {
         return warnings;
     }
     warnings.extend(local_data(container).map(|data| {
@@ -280,13 +286,16 @@ fn of_writers(
     mount: &Mounted,
     (volume, user): (&Volume, &VolumeUser),
     policy: VolumePolicy,
+    nodes: &[Node],
 ) -> Vec<String> {
     let name = &mount.name;
     let Some(tasks) = spec.mode.concurrent_tasks() else {
         let text = format!(
             "{POLICY} does not keep a global service from writing to volume {name} beside others"
         );
-        return Vec::from_iter((policy.is_strict() && user.excludes(user, policy)).then_some(text));
+        return Vec::from_iter(
+            (policy.admits_one_writer() && user.excludes(user, policy)).then_some(text),
+        );
     };
     let mut warnings = Vec::new();
     let starts_first = (spec.update.as_ref()).is_some_and(|it| it.order == UpdateOrder::StartFirst);
@@ -311,7 +320,7 @@ fn of_writers(
             "{effect}. For files, the label {WRITERS}=many lets all share it; for a database, put the slot into its name: {name}-{{{{.Task.Slot}}}}"
         ));
     }
-    let spreads = !policy.is_strict() && !spec.annotations.labels.contains_key(WRITERS);
+    let spreads = !policy.requires_home() && !spec.annotations.labels.contains_key(WRITERS);
     if tasks > 1
         && !mount.is_per_slot
         && !mount.is_writable
@@ -327,6 +336,11 @@ fn of_writers(
         .residents()
         .filter(|it| it.is_active && user.is_newcomer);
     let other = others.find(|it| it.service != user.service && it.excludes(user, policy));
+    let home = nodes.iter().find(|node| node.id == volume.node);
+    let is_apart = home.is_some_and(|home| !meets_constraints(spec, home));
+    // Databases that constraints keep apart are members of a cluster, each with its own copy.
+    let other = other
+        .filter(|other| !(is_apart && user.is_same_database(other) && !policy.admits_one_writer()));
     warnings.extend(other.map(|other| of_rival(name, user, other, policy)));
     warnings
 }
@@ -351,39 +365,76 @@ fn of_rival(name: &str, user: &VolumeUser, other: &VolumeUser, policy: VolumePol
     )
 }
 
-/// The warning for a home that cannot take the service's tasks.
-fn away(
-    spec: &ServiceSpec,
-    volume: &Volume,
-    policy: VolumePolicy,
-    nodes: &[Node],
-) -> Option<String> {
-    let (name, home) = (&volume.name, &volume.hostname);
+fn meets_constraints(spec: &ServiceSpec, node: &Node) -> bool {
     let constraints = Constraint::parse_all(&spec.task.placement.constraints);
-    let (reason, can_move) = match nodes.iter().find(|node| node.id == volume.node) {
-        _ if volume.data == VolumeData::Expected || volume.awaits_restore => return None,
-        _ if volume.own_copy(&spec.annotations.name).is_some() => return None,
-        None => ("has left the swarm", false),
-        Some(node) if node.status.state == NodeState::Down => ("is down", false),
-        Some(node) if node.spec.availability == Availability::Drain => ("is drained", true),
-        Some(node) if !constraints.iter().all(|it| it.matches(node)) => {
-            let is_newcomer = volume.user(&spec.annotations.name).is_none();
-            (
-                "does not meet the constraints",
-                !is_newcomer || volume.active_user().is_none(),
-            )
+    constraints
+        .iter()
+        .all(|constraint| constraint.matches(node))
+}
+
+/// The warning for a home that cannot take the tasks of a service with the policy `own`.
+fn away(spec: &ServiceSpec, volume: &Volume, own: VolumePolicy, nodes: &[Node]) -> Option<String> {
+    let service = &spec.annotations.name;
+    let has_no_data = volume.data == VolumeData::Expected || volume.awaits_restore;
+    if has_no_data || volume.own_copy(service).is_some() {
+        return None;
+    }
+
+    let policy = volume.policy().max(own);
+    let protection = if own == VolumePolicy::Auto {
+        protection_with(volume, service)
+    } else {
+        Protection::Absent
+    };
+    let is_newcomer = volume.user(service).is_none();
+    let mut moves = policy == VolumePolicy::Move || protection != Protection::Absent;
+    let mut waits = policy.requires_home() || protection == Protection::Awaited;
+
+    let reason = match nodes.iter().find(|node| node.id == volume.node) {
+        None => {
+            moves = false;
+            "has left the swarm"
         }
-        Some(node) if node.spec.availability == Availability::Pause && !policy.is_strict() => {
-            ("is paused", false)
+        Some(node) if node.status.state == NodeState::Down => {
+            moves = false;
+            "is down"
+        }
+        Some(node) if node.spec.availability == Availability::Drain => "is drained",
+        Some(node) if !meets_constraints(spec, node) => {
+            if is_newcomer && volume.active_user().is_some() {
+                moves = false;
+                waits = policy.requires_home();
+            }
+            "does not meet the constraints"
+        }
+        Some(node) if node.spec.availability == Availability::Pause && !moves && !waits => {
+            "is paused"
         }
         Some(_) => return None,
     };
-    let consequence = match policy {
-        VolumePolicy::Move if can_move => "the data moves to another node",
-        VolumePolicy::Move | VolumePolicy::Keep => "a new task stays pending",
-        VolumePolicy::Cache | VolumePolicy::Prefer => "a new task starts without that data",
+
+    let consequence = if moves {
+        "the data moves to another node"
+    } else if waits {
+        "a new task stays pending"
+    } else {
+        "a new task starts without that data"
     };
     Some(format!(
-        "volume {name} is on {home}, which {reason}: {consequence}"
+        "volume {} is on {}, which {reason}: {consequence}",
+        volume.name, volume.hostname
     ))
+}
+
+/// The protection of a volume once a service under `auto` is deployed with it.
+fn protection_with(volume: &Volume, service: &str) -> Protection {
+    let mut volume = volume.clone();
+    volume.users.push(VolumeUser {
+        service: service.into(),
+        policy: VolumePolicy::Auto,
+        access: VolumeAccess::ReadOnly,
+        is_deployed: true,
+        ..VolumeUser::default()
+    });
+    volume.protection()
 }

@@ -119,6 +119,9 @@ pub enum NodeStep {
     InstallRestored(Stamp),
     /// Take the step [`Self::SetAside`] once no container runs with the copy.
     SetAsideUnused,
+    /// Once no container runs with the copy, delete it if it has this fingerprint, and otherwise
+    /// report [`VolumeFact::Diverged`].
+    Compare(u64),
     /// Give the copy another name.
     SetAside,
     /// Delete the copy.
@@ -134,7 +137,12 @@ impl NodeStep {
     pub const fn changes_disk(&self) -> bool {
         !matches!(
             self,
-            Self::Rest | Self::Report(_) | Self::Measure | Self::Copy { .. } | Self::SetAsideUnused
+            Self::Rest
+                | Self::Report(_)
+                | Self::Measure
+                | Self::Copy { .. }
+                | Self::SetAsideUnused
+                | Self::Compare(_)
         )
     }
 
@@ -218,9 +226,9 @@ fn current<'d>(volume: &Volume, disk: &'d OnDisk) -> Option<&'d Stamp> {
 }
 
 /// Whether prunes spare the home's copy. A node that is cut off does not learn of a failover, so it
-/// spares the copy for as long as a service wants it.
+/// spares the copy for as long as a service names it.
 fn is_kept(volume: &Volume) -> bool {
-    volume.policy().is_strict() || volume.active_user().is_some() || !volume.other_copies.is_empty()
+    volume.policy().outlives_services() || volume.is_named() || !volume.other_copies.is_empty()
 }
 
 fn recheck_reply(disk: &OnDisk) -> VolumeFact {
@@ -287,11 +295,11 @@ fn promotion(volume: &Volume, disk: &OnDisk) -> Option<NodeStep> {
     Some(disk.copy.as_ref().map_or(install, |_| NodeStep::SetAside))
 }
 
-/// Under a strict policy, any copy may be the one that the operator chooses.
+/// Under `keep` and `move`, any copy may be the one that the operator chooses.
 fn search_step(volume: &Volume, disk: &OnDisk) -> NodeStep {
     let has_files = (disk.copy.as_ref()).is_some_and(|it| !it.is_empty && !it.has_options);
     let stamp = stamp(disk).cloned().unwrap_or_default();
-    if has_files && volume.policy().is_strict() && !stamp.is_kept {
+    if has_files && volume.policy().searches_first() && !stamp.is_kept {
         return NodeStep::Write(Stamp {
             is_kept: true,
             ..stamp
@@ -356,14 +364,15 @@ fn at_home(volume: &Volume, disk: &OnDisk) -> NodeStep {
             .unwrap_or_else(|| report(VolumeFact::Present, VolumeData::Present));
     }
     let is_sealed = stamp(disk).is_some_and(|it| it.sealed != 0);
-    let is_replaced = volume.policy().is_strict() && stamp(disk).is_some_and(|it| it.is_replaced);
+    let is_replaced =
+        volume.policy().requires_home() && stamp(disk).is_some_and(|it| it.is_replaced);
     let takes_it = match volume.data {
         VolumeData::Empty => return NodeStep::SetAside,
         VolumeData::Expected if is_sealed || is_replaced => return NodeStep::SetAside,
         VolumeData::Expected | VolumeData::Chosen => true,
         VolumeData::Shared => !is_sealed,
         VolumeData::Arriving => false,
-        // Without a policy, the leader first notes the loss, and then expects a new volume.
+        // Unless tasks wait for the data, the leader first notes the loss, and then expects a new volume.
         VolumeData::Present | VolumeData::Missing => {
             !is_sealed && volume.moving.is_none() && was_removed
         }
@@ -411,14 +420,21 @@ fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
         let before = stamp(disk).cloned().unwrap_or_default();
         let marked = Stamp {
             id: VolumeId::default(),
-            is_kept: due.is_newer || (before.is_kept && volume.policy().is_strict()),
+            is_kept: due.is_newer || (before.is_kept && volume.policy().outlives_services()),
             is_replaced: true,
             is_abandoned: false,
             ..before
         };
         return match &disk.copy {
             Some(_) if stamp(disk) != Some(&marked) => NodeStep::Write(marked),
-            Some(copy) if due.is_newer && !copy.has_options => NodeStep::SetAsideUnused,
+            Some(copy) if due.is_newer && !copy.has_options => match due.fingerprint {
+                None => NodeStep::SetAsideUnused,
+                Some(fingerprint) if volume.data == VolumeData::Present => {
+                    NodeStep::Compare(fingerprint)
+                }
+                // The promoted copy may be damaged, and the operator then returns to this one.
+                Some(_) => NodeStep::Rest,
+            },
             Some(_) | None => NodeStep::Report(VolumeFact::Deleted),
         };
     }
@@ -446,7 +462,7 @@ pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, 
     }
     if stamp(disk).is_some_and(|stamp| stamp.sealed != 0) {
         // Replicas that spread also come to a former home.
-        let is_free = !is_home && !volume.policy().is_strict();
+        let is_free = !is_home && !volume.policy().requires_home();
         let step = is_free.then_some(NodeStep::SetAside);
         return step.ok_or_else(|| format!("volume {name} is sealed on this node by a move"));
     }
@@ -456,7 +472,10 @@ pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, 
         Some(copy) => copy.has_options || (is_home && current(volume, disk).is_some()),
         None => is_home && may_create,
     };
-    if has_data || !volume.policy().is_strict() {
+    // Under `auto` the leader decides which tasks have a copy of their own.
+    let needs_data = volume.policy().requires_home()
+        || (is_home && volume.waits_for_home() && volume.data != VolumeData::Shared);
+    if has_data || !needs_data {
         Ok(NodeStep::Rest)
     } else if volume.data == VolumeData::Shared {
         let home = &volume.hostname;
@@ -514,7 +533,7 @@ pub fn must_wait(volume: &Volume, own: Writer<'_>, other: Writer<'_>) -> bool {
     let is_same_slot = (own.service, own.slot) == (other.service, other.slot);
     let user = volume.user(own.service);
     let Some(user) = user.filter(|it| it.access != VolumeAccess::Unknown) else {
-        return is_same_slot && policy.is_strict();
+        return is_same_slot && policy.admits_one_writer();
     };
     if is_same_slot {
         return user.access != VolumeAccess::Shared;

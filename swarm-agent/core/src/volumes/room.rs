@@ -4,8 +4,8 @@
 const MOVE_RESERVE: u64 = 32 << 20;
 /// The reserve at both ends of a standby's cycle, and at the target of a restore.
 const STANDBY_RESERVE: u64 = 128 << 20;
-/// The share of the disk that a backup leaves free.
-const BACKUP_FREE_PERCENT: u64 = 15;
+/// The share of the disk that a backup leaves free, and so does a move under the policy `auto`.
+const FREE_PERCENT: u64 = 15;
 
 /// The bytes of a disk. As for `df`, its size is the sum of both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,10 +24,15 @@ pub enum NoRoom {
     )]
     Space { needed: u64, free: u64 },
     #[error(
-        "a local copy would leave less than {BACKUP_FREE_PERCENT} % of the disk free: free {} MiB there",
+        "a local copy would leave less than {FREE_PERCENT} % of the disk free: free {} MiB there",
         lacking.div_ceil(1 << 20)
     )]
     BackupShare { lacking: u64 },
+    #[error(
+        "the volume would leave less than {FREE_PERCENT} % of the disk free: free {} MiB there, or use `volume move`",
+        lacking.div_ceil(1 << 20)
+    )]
+    MoveShare { lacking: u64 },
 }
 
 fn check(needed: u64, free: u64) -> Result<(), NoRoom> {
@@ -41,6 +46,19 @@ fn check(needed: u64, free: u64) -> Result<(), NoRoom> {
 pub fn for_move(bytes: u64, staged: u64, disk: DiskUsage) -> Result<(), NoRoom> {
     let needed = bytes.saturating_add(MOVE_RESERVE);
     check(needed, disk.free.saturating_add(staged))
+}
+
+/// The same for a move that no label and no operator has asked for.
+pub fn for_unprompted_move(bytes: u64, staged: u64, disk: DiskUsage) -> Result<(), NoRoom> {
+    let reserve = disk.used.saturating_add(disk.free) / 100 * FREE_PERCENT;
+    match bytes
+        .saturating_sub(staged)
+        .saturating_add(reserve)
+        .saturating_sub(disk.free)
+    {
+        0 => for_move(bytes, staged, disk),
+        lacking => Err(NoRoom::MoveShare { lacking }),
+    }
 }
 
 /// Checks the room for two generations of `bytes`, of which the slots have `present`.
@@ -61,7 +79,7 @@ pub fn for_restore(bytes: u64, disk: DiskUsage) -> Result<(), NoRoom> {
 
 /// Checks the room for further bytes of a backup's local files.
 pub fn for_backup(bytes: u64, disk: DiskUsage) -> Result<(), NoRoom> {
-    let reserve = disk.used.saturating_add(disk.free) / 100 * BACKUP_FREE_PERCENT;
+    let reserve = disk.used.saturating_add(disk.free) / 100 * FREE_PERCENT;
     match bytes.saturating_add(reserve).saturating_sub(disk.free) {
         0 => Ok(()),
         lacking => Err(NoRoom::BackupShare { lacking }),
@@ -89,6 +107,17 @@ mod tests {
         let refusal = for_backup(36 * GIB, half).unwrap_err().to_string();
         assert!(refusal.ends_with("free 1024 MiB there"), "{refusal}");
         for_backup(0, disk(86 * GIB, 14 * GIB)).unwrap_err();
+    }
+
+    #[test]
+    fn a_move_under_auto_leaves_15_percent_of_the_disk_free() {
+        let half = disk(50 * GIB, 50 * GIB);
+        assert_eq!(for_unprompted_move(36 * GIB, GIB, half), Ok(()));
+
+        let refusal = for_unprompted_move(36 * GIB, 0, half)
+            .unwrap_err()
+            .to_string();
+        assert!(refusal.contains("free 1024 MiB there"), "{refusal}");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarm_model::{
     id::NodeId,
     labels::volume::MAX_FREEZE,
-    types::{Generation, Volume, VolumeData},
+    types::{Generation, Volume, VolumeData, WatchState},
     volumes::shrinkage,
 };
 
@@ -147,6 +147,7 @@ pub fn cleanup(volume: Option<&Volume>, node: &NodeId, slots: &Slots) -> Option<
         let newest = standby.and_then(|it| it.copy.as_ref()).map(|it| it.cycle);
         match standby {
             Some(it) if [&it.node, &it.copy_node].contains(&node) => None,
+            Some(it) if it.is_retired() => Some(Cleanup::Delete(number)),
             _ if slot.state < least || newest > Some(slot.generation.cycle) => {
                 Some(Cleanup::Delete(number))
             }
@@ -162,6 +163,21 @@ pub fn report(volume: &Volume, node: &NodeId, good: Option<Generation>) -> Optio
     let has_part = volume.standby.as_ref()?.nodes().any(|id| id == node);
     let own = good.filter(|it| it.id == volume.id).unwrap_or_default();
     (has_part && volume.cycle_to(node).is_none()).then_some(own)
+}
+
+/// Whether a host that shuts down waits for a last copy of a volume. Its tasks have ended `idle` ago.
+pub fn delays_shutdown(volume: &Volume, node: &NodeId, idle: Duration) -> bool {
+    /// The time in which the record shows the last writes of the tasks.
+    const ROUND_TRIP: Duration = Duration::from_millis(500);
+    const TIMEOUT: Duration = Duration::from_secs(10);
+
+    let has_standby = volume.node == *node && volume.is_watched() && volume.standby.is_some();
+    let is_small = matches!(
+        volume.watch_state(),
+        WatchState::Changing | WatchState::Quiet
+    );
+    let is_copied = idle >= ROUND_TRIP && volume.current_copy().is_some();
+    has_standby && is_small && !is_copied && idle < TIMEOUT
 }
 
 /// Whether a file counts for [`Generation::journal_bytes`]. A journal can be many times as large as

@@ -51,6 +51,7 @@ async fn list(
     let in_use = |volume: &NodeVolume| {
         users(&volume.name, &containers).next().is_some()
             || volume_host.service_of(&volume.name).is_some()
+            || volume_host.is_kept(&volume.name)
     };
     let wanted = volumes
         .iter()

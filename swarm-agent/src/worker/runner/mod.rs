@@ -239,6 +239,7 @@ impl Runner {
         let image_volume = container.image_volume();
         self.container_status().image_volume = image_volume.is_some();
         self.container_status().image_volume_path = image_volume.cloned().unwrap_or_default();
+        self.container_status().program_kind = container.program_kind();
         Ok(())
     }
 

@@ -8,10 +8,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::Mutex;
-use swarm_agent_core::volumes::{Writer, must_wait};
+use swarm_agent_core::volumes::{Writer, must_wait, standby::delays_shutdown};
 use swarm_agent_executor::{Container, KeyedLock, Status};
 use swarm_agent_volumes::{Driver, VolumeDisk, VolumeKeeper};
 use swarm_model::{
@@ -67,6 +68,19 @@ impl VolumeRecords {
         let has_data = volume.node == self.node
             && !matches!(volume.data, VolumeData::Missing | VolumeData::Shared);
         Some(volume.active_user().filter(|_| has_data)?.service.clone())
+    }
+
+    /// Whether a service names the volume, and one of its further replicas has written this node's copy.
+    pub(crate) fn has_replica_data(&self, name: &str) -> bool {
+        let by_name = self.by_name.lock();
+        let users = by_name
+            .get(name)
+            .into_iter()
+            .flat_map(|info| &info.volume.users);
+        let mut copies = users
+            .filter(|user| user.is_deployed)
+            .flat_map(|user| &user.replicas);
+        copies.any(|copy| copy.node == self.node)
     }
 
     /// Takes the assigned records, and returns whether they have changed.
@@ -134,6 +148,13 @@ impl Volumes {
     pub(super) fn connected(&self, session: UnboundedSender<AgentEvent>) {
         *self.session.lock() = Some(session);
         self.keeper.session_opened();
+    }
+
+    /// Whether a shutdown waits for the last copy of a small volume. The tasks have ended `idle` ago.
+    pub(super) fn delay_shutdown(&self, idle: Duration) -> bool {
+        let by_name = self.records.by_name.lock();
+        let mut volumes = by_name.values().map(|info| &info.volume);
+        volumes.any(|volume| delays_shutdown(volume, &self.records.node, idle))
     }
 
     pub(super) fn task_ended(&self, task: &Task) {

@@ -137,7 +137,7 @@ impl VolumeDisk {
             NodeStep::Delete => {
                 tracing::info!(
                     volume = name,
-                    "deleting the sealed copy of a volume that has moved"
+                    "deleting the old copy of a volume that has a new home"
                 );
                 // A task may wait for the name. The next agent finishes what this thread does not.
                 let aside = self.hide(&own)?;
@@ -150,6 +150,7 @@ impl VolumeDisk {
             NodeStep::DeleteIncoming => discard(&self.hide(&staging)?)?,
             NodeStep::Rest
             | NodeStep::SetAsideUnused
+            | NodeStep::Compare(_)
             | NodeStep::Report(_)
             | NodeStep::Measure
             | NodeStep::Copy { .. } => {

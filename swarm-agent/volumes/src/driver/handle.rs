@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -25,7 +28,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{Caller, Driver, Message, OutgoingPass};
-use crate::{VolumeDisk, jobs::SlotMarks};
+use crate::{
+    VolumeDisk,
+    jobs::{SlotMarks, Watches},
+};
 
 /// An agent call ends after 30 s, and a copy of very many files must still be promoted.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -48,6 +54,7 @@ impl VolumeKeeper {
             keeper: Keeper::new(node, hostname),
             disk: disk.clone(),
             marks: marks.clone(),
+            watches: Arc::new(Watches::new()),
             inbox,
             events: messages.clone(),
             callers: BTreeMap::new(),

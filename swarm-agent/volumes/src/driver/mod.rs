@@ -28,7 +28,7 @@ use tracing::warn;
 pub use self::{handle::VolumeKeeper, outgoing::OutgoingPass};
 use crate::{
     Containers, Leader, VolumeDisk,
-    jobs::{JobLink, Jobs, Progress, SlotMarks},
+    jobs::{JobLink, Jobs, Progress, SlotMarks, Watches},
 };
 
 /// The caller of a request, until it has its reply.
@@ -72,8 +72,9 @@ pub struct Driver {
     keeper: Keeper,
     disk: VolumeDisk,
     marks: SlotMarks,
+    watches: Arc<Watches>,
     inbox: mpsc::UnboundedReceiver<Message>,
-    /// For the progress of jobs.
+    /// For the progress of jobs, and the changes of watched volumes.
     events: mpsc::UnboundedSender<Message>,
     #[debug(skip)]
     callers: BTreeMap<RequestId, Caller>,
@@ -87,11 +88,27 @@ impl Driver {
     pub async fn run(self, containers: Arc<dyn Containers>, leader: Arc<dyn Leader>) {
         let jobs = self.make_jobs(containers, Arc::clone(&leader));
         let perform = move |job, link| Arc::clone(&jobs).run(job, link);
-        self.run_with(&*leader, perform).await;
+
+        let watches = Arc::clone(&self.watches);
+        let events = self.events.clone();
+        let report_changes = async move {
+            let changed = |name| drop(events.send(Event::Changed(name).into()));
+            if let Err(error) = watches.follow(changed).await {
+                warn!(%error, "cannot watch volumes; small ones get no standby copy in time");
+            }
+        };
+        tokio::join!(self.run_with(&*leader, perform), report_changes);
     }
 
     fn make_jobs(&self, containers: Arc<dyn Containers>, leader: Arc<dyn Leader>) -> Arc<Jobs> {
-        let jobs = Jobs::new(self.disk.clone(), self.marks.clone(), containers, leader);
+        let watches = Arc::clone(&self.watches);
+        let jobs = Jobs::new(
+            self.disk.clone(),
+            self.marks.clone(),
+            watches,
+            containers,
+            leader,
+        );
         Arc::new(jobs)
     }
 

@@ -21,6 +21,9 @@ use swarm_model::labels::volume::MAX_FREEZE;
 use super::{Jobs, error::JobError};
 use crate::Volume;
 
+/// The limit for the snapshots of small volumes. No container waits for them.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
+
 /// The last live pass of a volume.
 #[derive(Debug)]
 pub(super) struct LivePass {
@@ -116,6 +119,22 @@ impl HeldPasses {
         }
     }
 
+    fn hold_frozen(&self, purpose: FreezePurpose, group: &[String], passes: Vec<FrozenPass>) {
+        for (name, pass) in group.iter().zip(passes) {
+            let key = (purpose, name.clone());
+            self.0.lock().insert(key, HeldPass::Frozen(pass));
+        }
+    }
+
+    fn take_group(
+        &self,
+        purpose: FreezePurpose,
+        group: &[String],
+    ) -> Result<Vec<LivePass>, JobError> {
+        let passes = group.iter().map(|name| self.take_live(purpose, name));
+        passes.collect()
+    }
+
     fn take_live(&self, purpose: FreezePurpose, name: &str) -> Result<LivePass, JobError> {
         match self.take(purpose, name) {
             Some(HeldPass::Live(pass)) => Ok(pass),
@@ -136,8 +155,7 @@ impl Jobs {
         group: &[String],
         limit: Duration,
     ) -> Result<(), JobError> {
-        let passes = group.iter().map(|name| self.held.take_live(purpose, name));
-        let passes: Vec<LivePass> = passes.collect::<Result<_, _>>()?;
+        let passes = self.held.take_group(purpose, group)?;
         let estimate: io::Result<Duration> = passes.iter().map(LivePass::prepare_freeze).sum();
         check_freeze(estimate?, limit).map_err(CopyError::FreezeTooLong)?;
 
@@ -149,20 +167,36 @@ impl Jobs {
             return Err(CopyError::FreezeTooLong(text).into());
         };
 
-        for (name, mut pass) in group.iter().zip(taken?) {
+        let Some(mut taken) = taken? else {
+            return Err(JobError::node(
+                "the volume has changed while its containers were frozen: does a process of the host write to it?",
+            ));
+        };
+        for pass in &mut taken {
             pass.facts.length = length;
-            let key = (purpose, name.clone());
-            self.held.0.lock().insert(key, HeldPass::Frozen(pass));
         }
+        self.held.hold_frozen(purpose, group, taken);
         Ok(())
     }
 
-    /// The fingerprints find the writers that no freeze stops: processes of the host, and io_uring.
+    /// The same for an automatic standby copy, whose writers run on. Blocks.
+    pub(super) fn snapshot(&self, group: &[String]) -> Result<(), JobError> {
+        let passes = self.held.take_group(FreezePurpose::Standby, group)?;
+        let taken = self.take_snapshots(&passes, Instant::now() + SNAPSHOT_TIMEOUT)?;
+        let taken =
+            taken.ok_or_else(|| JobError::node("the volume has changed during the copy"))?;
+
+        self.held.hold_frozen(FreezePurpose::Standby, group, taken);
+        Ok(())
+    }
+
+    /// Returns `None` if a file has changed meanwhile. No freeze stops processes of the host, or
+    /// io_uring.
     fn take_snapshots(
         &self,
         passes: &[LivePass],
         deadline: Instant,
-    ) -> Result<Vec<FrozenPass>, JobError> {
+    ) -> Result<Option<Vec<FrozenPass>>, JobError> {
         let fingerprints =
             || -> io::Result<Vec<_>> { passes.iter().map(LivePass::fingerprint).collect() };
         let check = || {
@@ -187,12 +221,7 @@ impl Jobs {
             taken.push(FrozenPass { facts, snapshot });
         }
 
-        if fingerprints()? != before {
-            return Err(JobError::node(
-                "the volume has changed while its containers were frozen: does a process of the host write to it?",
-            ));
-        }
-        Ok(taken)
+        Ok((fingerprints()? == before).then_some(taken))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Executes the keeper's jobs, and decides nothing. `receive` and `send` are the two ends of a pass,
-//! `header` precedes one of a cycle, `freeze` takes snapshots, and `integrity` finds damaged slots.
+//! `header` precedes one of a cycle, `freeze` takes snapshots, `integrity` finds damaged slots, and
+//! `survey` watches small volumes.
 
 mod error;
 mod freeze;
@@ -7,6 +8,7 @@ mod header;
 mod integrity;
 mod receive;
 mod send;
+mod survey;
 
 use std::{
     collections::BTreeMap,
@@ -31,11 +33,11 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-pub(crate) use self::integrity::SlotMarks;
 use self::{
     error::{JobError, storage_full},
     freeze::HeldPasses,
 };
+pub(crate) use self::{integrity::SlotMarks, survey::Watches};
 use crate::{Containers, Leader, Volume, VolumeDisk};
 
 /// The least time between two events about the progress of a pass.
@@ -83,6 +85,7 @@ struct Directories {
 pub(crate) struct Jobs {
     disk: VolumeDisk,
     marks: SlotMarks,
+    watches: Arc<Watches>,
     containers: Arc<dyn Containers>,
     leader: Arc<dyn Leader>,
     held: HeldPasses,
@@ -94,12 +97,14 @@ impl Jobs {
     pub(crate) fn new(
         disk: VolumeDisk,
         marks: SlotMarks,
+        watches: Arc<Watches>,
         containers: Arc<dyn Containers>,
         leader: Arc<dyn Leader>,
     ) -> Self {
         Self {
             disk,
             marks,
+            watches,
             containers,
             leader,
             held: HeldPasses::default(),
@@ -161,6 +166,11 @@ impl Jobs {
                 limit,
             } => {
                 self.change(move |jobs| jobs.freeze(purpose, &group, limit))
+                    .await
+            }
+            Action::Snapshot { group } => self.change(move |jobs| jobs.snapshot(&group)).await,
+            Action::Survey => {
+                self.on_disk(move |jobs| jobs.survey(&name).map(Outcome::Survey))
                     .await
             }
             Action::Mark(mark) => self.change(move |jobs| jobs.mark(&name, mark)).await,

@@ -100,7 +100,7 @@ impl World {
     pub(super) fn strict_home(&self, name: &str) -> Option<&VolumeHome> {
         self.homes
             .iter()
-            .find(|it| it.name == name && it.is_strict())
+            .find(|it| it.name == name && it.requires_home())
     }
 
     pub(super) fn host(&self, docker_node: &str) -> Option<&Host> {

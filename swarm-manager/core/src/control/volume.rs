@@ -1,31 +1,32 @@
 //! `volume move`, `adopt` and `sync`, and the right of a node to read another one's volume.
 
-use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     agent_call::VolumePass,
     error::{Code, ControlError},
-    floor,
-    id::{NodeId, Random, TaskId},
+    feature_level, floor,
+    id::{NodeId, Random},
     labels::{
         self,
-        volume::{POLICY, STANDBY},
+        volume::{AUTO_LEVEL, POLICY, STANDBY},
     },
     requests::{VolumeChange, find_node},
     store::{Draft, Store, Transaction},
     time::Timestamp,
     types::{
-        ContainerSpec, Generation, Labels, MovePhase, Node, NodeState, OldCopy, Volume, VolumeData,
+        ContainerSpec, Generation, Labels, MovePhase, Node, NodeState, Volume, VolumeData,
+        VolumePolicy,
     },
-    volumes::{is_name, live_tasks, mounted},
+    volumes::mounted,
 };
 
 use crate::{
     scheduler::Placements,
     volumes::{
-        begin_recheck, hostname,
+        adopt, begin_recheck,
         moves::{Abort, Group, abort, moving_from, slots},
-        standby, with_new_home,
+        promote, standby,
     },
 };
 
@@ -119,11 +120,21 @@ fn request_cycle(
     is_forced: bool,
 ) -> Result<(), ControlError> {
     let name = &volume.name;
-    if volume.standby.is_none() && standby::schedule(draft, volume).is_none() {
-        return Err(refused(format!(
-            "volume {name} has no standby: give its service the label {STANDBY}"
-        )));
+    let is_scheduled = standby::schedule(draft, volume).is_some();
+    match &volume.standby {
+        None if !is_scheduled => {
+            return Err(refused(format!(
+                "volume {name} has no standby: give its service the label {STANDBY}"
+            )));
+        }
+        Some(standby) if standby.is_automatic && !is_scheduled => {
+            return Err(refused(format!(
+                "volume {name} is copied after each change while it is small and quiet: for copies on request, give its service the label {STANDBY}"
+            )));
+        }
+        Some(_) | None => {}
     }
+
     let group = volume.standby.iter().flat_map(|it| &it.group);
     for name in group.chain([name]) {
         standby::edit(draft, name, |it| {
@@ -159,64 +170,6 @@ fn promoted_group(
             || has_cycle_with(other, name)
     };
     Ok(copy.group.iter().filter(belongs).cloned().collect())
-}
-
-/// Makes a node's standby copies of a group the data. The home has newer data, and sets it aside.
-fn promote(
-    draft: &mut Draft<'_>,
-    node: &Node,
-    group: &[String],
-    cycle: u64,
-    rng: &mut dyn Random,
-) -> Result<(), ControlError> {
-    for name in group {
-        let before = draft.volume(name).cloned().unwrap_or_default();
-        if before.node == node.id && before.promoted == Some(cycle) {
-            continue;
-        }
-        if before.node == node.id && before.data != VolumeData::Missing {
-            return Err(refused(format!(
-                "{} is the home of volume {name} already",
-                before.hostname
-            )));
-        }
-        let own = before.standby.as_ref().filter(|it| it.copy_node == node.id);
-        if own
-            .and_then(|it| it.copy.as_ref())
-            .is_some_and(|it| it.cycle > cycle)
-        {
-            return Err(refused(format!(
-                "volume {name} has just got a newer copy: try again"
-            )));
-        }
-        install_older_copy(draft, name, node, cycle, rng)?;
-    }
-    Ok(())
-}
-
-/// Has a node give the volume's name to the copy of a cycle or a restore. The home sets its data aside.
-pub(super) fn install_older_copy(
-    draft: &mut Draft<'_>,
-    name: &str,
-    node: &Node,
-    number: u64,
-    rng: &mut dyn Random,
-) -> Result<(), ControlError> {
-    let before = draft.volume(name).cloned().unwrap_or_default();
-    if before.node == node.id {
-        draft.put_volume(Volume {
-            data: VolumeData::Missing,
-            ..before.clone()
-        });
-    }
-    adopt(draft, name, node, false, rng)?;
-    let mut volume = draft.volume(name).cloned().unwrap_or_default();
-    (volume.data, volume.promoted) = (VolumeData::Arriving, Some(number));
-    for old in &mut volume.old_copies {
-        old.is_newer |= old.node == before.node;
-    }
-    draft.put_volume(volume);
-    Ok(())
 }
 
 fn begin_move(
@@ -292,102 +245,6 @@ fn connected(draft: &Draft<'_>, name: &str, is_member: impl Fn(&Volume) -> bool)
     group.split_off(1)
 }
 
-/// Stores the operator's choice. The tasks on that node no longer lack anything.
-fn adopt(
-    draft: &mut Draft<'_>,
-    name: &str,
-    node: &Node,
-    is_empty: bool,
-    rng: &mut dyn Random,
-) -> Result<(), ControlError> {
-    let volume = adopted(draft, name, node, is_empty, rng)?;
-    draft.put_volume(volume);
-    let tasks: Vec<TaskId> = live_tasks(draft, &node.id, name)
-        .map(|it| it.id.clone())
-        .collect();
-    for id in tasks {
-        draft.edit_task(&id, |task| {
-            let mut missing = task.missing_data().into_owned();
-            missing.retain(|it| it.subject != name);
-            task.set_missing_data(missing);
-        });
-    }
-    Ok(())
-}
-
-/// The nodes besides `chosen` that are known to have a copy.
-fn other_holders(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> BTreeSet<NodeId> {
-    let found = volume.search.iter().filter(|reply| reply.has_copy);
-    let copies = volume.other_copies.iter().map(|copy| &copy.node);
-    let all = found
-        .map(|reply| &reply.node)
-        .chain(copies)
-        .chain([&volume.node]);
-    let others = all.filter(|id| *id != chosen && draft.node(id).is_some());
-    others.cloned().collect()
-}
-
-fn adopted(
-    draft: &Draft<'_>,
-    name: &str,
-    node: &Node,
-    is_empty: bool,
-    rng: &mut dyn Random,
-) -> Result<Volume, ControlError> {
-    let before = draft.volume(name).cloned().unwrap_or_else(|| Volume {
-        name: name.into(),
-        ..Volume::default()
-    });
-    if !is_name(name) {
-        let text = format!("{name:?} is not the name of a volume");
-        return Err(ControlError::new(Code::InvalidArgument, text));
-    }
-    if before.moving.is_some() {
-        return Err(refused(format!(
-            "volume {name} is moving: use `volume move --cancel {name}` first"
-        )));
-    }
-    let host = hostname(draft, &node.id);
-    let has_data =
-        before.node == node.id && before.data != VolumeData::Missing && !before.is_unconfirmed();
-    if has_data && is_empty && before.data != VolumeData::Empty {
-        return Err(refused(format!(
-            "{host} has the data of volume {name}: remove the volume there to begin without it"
-        )));
-    }
-    let is_accepted = before.lost_on.is_empty() && before.replaces.is_empty();
-    if has_data && is_accepted && before.other_copies.is_empty() && before.recheck.is_none() {
-        return Ok(before);
-    }
-    let replaced = other_holders(draft, &before, &node.id);
-    let mut volume = if has_data {
-        before
-    } else {
-        let data = if is_empty {
-            VolumeData::Empty
-        } else {
-            VolumeData::Chosen
-        };
-        Volume {
-            data,
-            ..with_new_home(draft, before, &node.id, rng)
-        }
-    };
-    (volume.old_copies).retain(|copy| !replaced.contains(&copy.node));
-    volume
-        .old_copies
-        .extend(replaced.into_iter().map(OldCopy::replaced));
-    Ok(Volume {
-        adopted_at: draft.index().saturating_add(1),
-        other_copies: Vec::new(),
-        lost_on: String::new(),
-        replaces: String::new(),
-        recheck: None,
-        message: String::new(),
-        ..volume
-    })
-}
-
 /// The node from which `caller` may read a volume: the source of the move of this epoch, if the
 /// caller is its target. The last pass needs the seal.
 pub fn volume_source(
@@ -432,35 +289,46 @@ pub fn other_home<'s>(store: &'s Store, caller: &NodeId, name: &str) -> Option<&
     let volume = store
         .volume(name)
         .filter(|it| it.node != *caller && !it.node.is_empty())?;
-    let matters = volume.policy().is_strict() || volume.active_user().is_some();
+    let matters = volume.policy().outlives_services() || volume.active_user().is_some();
     (matters && volume.data == VolumeData::Present).then_some(&volume.hostname)
 }
 
-/// Refuses a standby copy without a strict policy, if the label or the policy is new.
+/// Refuses `auto` while a manager of 0.6.0 could lead. Refuses a standby copy under `none` and
+/// `cache`, if the label or the policy is new.
 pub(super) fn check_volume_policy(
     store: &Store,
     labels: &Labels,
     before: Option<&Labels>,
 ) -> Result<(), ControlError> {
+    let names_auto = labels
+        .get(POLICY)
+        .is_some_and(|value| value == VolumePolicy::Auto.name());
+    if names_auto && feature_level::of(store) < AUTO_LEVEL {
+        return Err(feature_level::not_yet(
+            &format!("{POLICY}=auto"),
+            AUTO_LEVEL,
+        ));
+    }
+
     let has_standby = |labels: &Labels| matches!(labels::volume::standby(labels), Ok(Some(_)));
     let is_unchanged = before
         .is_some_and(|before| has_standby(before) && before.get(POLICY) == labels.get(POLICY));
-    let is_strict = labels::volume::policy(labels, store.cluster()).is_strict();
-    if !has_standby(labels) || is_unchanged || is_strict {
+    let keeps_data = labels::volume::policy(labels, store.cluster()) >= VolumePolicy::Auto;
+    if !has_standby(labels) || is_unchanged || keeps_data {
         return Ok(());
     }
 
     let text = format!(
-        "label {STANDBY} needs the label {POLICY}=keep or move: without it, a task starts empty when its node is lost"
+        "label {STANDBY} needs the label {POLICY}=auto, keep or move: without it, a task starts empty when its node is lost"
     );
     Err(ControlError::new(Code::InvalidArgument, text))
 }
 
-/// Refuses to remove a node that has the only copy of a volume under a strict policy.
+/// Refuses to remove a node that has the only copy of a volume under `keep` or `move`.
 pub(super) fn check_no_homes(store: &Store, node: &NodeId) -> Result<(), ControlError> {
     let homes = store.volumes_of_node(node).filter(|volume| {
         let has_data = !matches!(volume.data, VolumeData::Shared | VolumeData::Missing);
-        volume.node == *node && volume.policy().is_strict() && has_data
+        volume.node == *node && volume.policy().outlives_services() && has_data
     });
     let names: Vec<&str> = homes.map(|volume| volume.name.as_str()).collect();
     if names.is_empty() {

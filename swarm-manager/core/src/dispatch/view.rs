@@ -10,14 +10,16 @@ use swarm_model::{
     devices,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
     image_reference::ImageReference,
-    labels::{in_force, in_force_for_agents, policy, policy_with_domains, traffic},
+    labels::{
+        in_force, in_force_for_agents, policy, policy_with_domains, traffic, volume::AUTO_LEVEL,
+    },
     local_images,
     spec_templates::Context,
     store::{ObjectId, Store},
     types::{
         Annotations, Archive, Attachment, ConditionKind, ContainerSpec, EndpointMode, Meta,
         MovePhase, MoveRetry, Network, Node, NodeState, PublishMode, Service, StoredFile, Task,
-        TaskSpec, TaskState, Volume, VolumeData,
+        TaskSpec, TaskState, Volume, VolumeData, VolumePolicy,
     },
     volumes::mounted,
 };
@@ -56,7 +58,10 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
     let shares = live
         .flat_map(mounted)
         .filter_map(|it| store.volume(&it.name));
-    let shares = shares.filter(|it| it.data == VolumeData::Shared && it.policy().is_strict());
+    let shares = shares.filter(|it| it.data == VolumeData::Shared && it.policy().requires_home());
+    let description = store.node(node).and_then(|node| node.description.as_ref());
+    let knows_auto = description.is_some_and(|description| description.feature_level >= AUTO_LEVEL);
+
     store
         .volumes_of_node(node)
         .chain(searched)
@@ -77,12 +82,20 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
                 awaits_restore: false,
                 ..volume.clone()
             };
+            // An agent of 0.6.0 cannot read `auto`. The leader keeps its tasks with their data.
+            for user in volume.users.iter_mut().filter(|_| !knows_auto) {
+                if user.policy == VolumePolicy::Auto {
+                    user.policy = VolumePolicy::Prefer;
+                }
+            }
             if let Some(recheck) = &mut volume.recheck {
                 recheck.nodes.retain(|asked| asked == node);
                 recheck.later.clear();
             }
             let mut tasks = Vec::new();
-            let mut is_target = volume.cycle_to(node).is_some();
+            let is_automatic =
+                (volume.standby.as_ref()).is_some_and(|standby| standby.is_automatic);
+            let mut is_target = volume.cycle_to(node).is_some() && !is_automatic;
             if let Some(moving) = &mut volume.moving {
                 moving.done_bytes = 0;
                 is_target = moving.target == *node && moving.phase == MovePhase::Copying;

@@ -40,7 +40,7 @@ impl Leader {
         self.sync(store);
         self.expire_timers(uptime);
         let mut draft = Draft::with_capacity(store, now, self.capacity);
-        let moves = moves::drive(&mut draft, &self.placements);
+        let moves = moves::drive(&mut draft, &self.placements, self.unplaced.services());
         volumes::conclude_searches(&mut draft);
         self.reconcile(&mut draft, uptime, rng);
         let transaction = Some(draft.into_transaction()).filter(|it| !it.is_empty());

@@ -69,6 +69,7 @@ pub struct Leader {
     unallocated: waiting::Waiting,
     /// Tasks without a node.
     unplaced: waiting::Waiting,
+    standby_retries: volumes::standby::Retries,
     turns: reconcile::Turns,
     proposed: Proposed,
     retired: retired_files::RetiredFiles,
@@ -227,13 +228,17 @@ impl Leader {
     }
 
     /// Returns when a move, a standby copy or a backup is due.
-    fn drive_volumes(&self, draft: &mut Draft<'_>, rng: &mut dyn Random) -> Option<Timestamp> {
-        let moves = moves::drive(draft, &self.placements);
+    fn drive_volumes(&mut self, draft: &mut Draft<'_>, rng: &mut dyn Random) -> Option<Timestamp> {
+        let moves = moves::drive(draft, &self.placements, self.unplaced.services());
         volumes::conclude_rechecks(draft, rng);
         volumes::conclude_searches(draft);
-        let cycles = volumes::standby::drive(draft, &self.placements);
+        let promotions = volumes::standby::promote_copies(draft, &self.placements, rng);
+        let cycles = volumes::standby::drive(draft, &self.placements, &mut self.standby_retries);
         let backups = volumes::backups::drive(draft, &self.placements, rng);
-        [moves, cycles, backups].into_iter().flatten().min()
+        [moves, promotions, cycles, backups]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Adds the removals of retired secrets and configs. `None` if there is nothing to write.

@@ -5,9 +5,12 @@ use alloc::{format, string::String, vec::Vec};
 use swarm_model::{
     id::NodeId,
     labels::node_wait,
+    rollout::is_task_dirty,
     store::Draft,
     time::Timestamp,
-    types::{Availability, Condition, ConditionKind, Node, NodeState, Task},
+    types::{
+        Availability, Condition, ConditionKind, Node, NodeState, Task, TaskState, UpdateState,
+    },
 };
 
 use super::{
@@ -81,8 +84,8 @@ fn verdict_at(
     }
     let tasks = draft.tasks_of_node(&node.id);
     let ending = tasks.filter(|other| {
-        let is_predecessor = other.service == task.service && other.slot == task.slot;
-        is_predecessor || other.draining || !other.is_wanted()
+        let is_spared = place.spares_predecessor && task.desired_state != TaskState::Ready;
+        (is_predecessor(other, task) && !is_spared) || is_stopping(other)
     });
     let usage = placements.usage_without(&node.id, ending);
     let is_given_up = |it: Reason| !(place.waits_for_room && it == Reason::Resources);
@@ -91,7 +94,9 @@ fn verdict_at(
     }
     let (home, why) = (hostname(draft, &node.id), describe(reason, &node));
     let advice = advice(draft, &node, awaited_until.is_some());
-    let kind = if reason.is_lack_of_room() {
+    // The predecessor serves on while the data moves to a node with room.
+    let is_lasting = place.is_held && placements.lacks_room(draft, task, &node);
+    let kind = if reason.is_lack_of_room() && !is_lasting {
         ConditionKind::VolumeInUse
     } else {
         ConditionKind::VolumeUnavailable
@@ -100,6 +105,25 @@ fn verdict_at(
         Condition::new(kind, format!("{data} is on {home}, which {why}{advice}")),
         awaited_until,
     ))
+}
+
+fn is_predecessor(other: &Task, task: &Task) -> bool {
+    other.service == task.service && other.slot == task.slot
+}
+
+fn is_stopping(task: &Task) -> bool {
+    task.draining || !task.is_wanted()
+}
+
+/// Whether an update that is under way will replace the task.
+fn is_outdated(draft: &Draft<'_>, task: &Task, node: &Node) -> bool {
+    draft.service(&task.service).is_some_and(|service| {
+        let state = service.update_status.as_ref().map(|status| status.state);
+        matches!(
+            state,
+            Some(UpdateState::Updating | UpdateState::RollbackStarted)
+        ) && is_task_dirty(service, task, Some(node))
+    })
 }
 
 /// The end of the message of a task that waits for a node.
@@ -116,7 +140,7 @@ fn advice(draft: &Draft<'_>, node: &Node, has_deadline: bool) -> String {
         )
     } else if has_deadline {
         format!(
-            ": after its wait ({}, 5m by default) the task starts without that data",
+            ": after its wait ({}) the task starts elsewhere",
             node_wait::WAIT
         )
     } else {
@@ -139,6 +163,19 @@ impl Scheduler for Placements {
             usage.add(task, &claimed);
         }
         Ok(())
+    }
+
+    fn lacks_room(&self, draft: &Draft<'_>, task: &Task, node: &Node) -> bool {
+        let ending = draft.tasks_of_node(&node.id).filter(|other| {
+            is_predecessor(other, task) || is_stopping(other) || is_outdated(draft, other, node)
+        });
+        let usage = self.usage_without(&node.id, ending);
+
+        let mut available = node.clone();
+        available.status.state = NodeState::Ready;
+        available.spec.availability = Availability::Active;
+        let checked = Filters::new(task, draft).check(&available, &usage);
+        checked.is_err_and(|reason| !matches!(reason, Reason::NotReady | Reason::Constraints))
     }
 
     fn best_node(

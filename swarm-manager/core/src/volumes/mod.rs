@@ -13,7 +13,7 @@
 //! |---|---|---|
 //! | `homes` | which node has a volume's data, and where its tasks may run | `follow_service`, `places`, `take_report` |
 //! | `moves` | taking the data to another node; the `Group` of volumes that stay together | `drive` |
-//! | `standby` | a copy on a second node, renewed on a schedule | `drive`, `take_report` |
+//! | `standby` | a copy on a second node, renewed on a schedule or after each change | `drive`, `take_report` |
 //! | `backups` | off-site backups, and restores from them | `drive`, `jobs` |
 //!
 //! `leader` calls each `drive` and passes the reports on. The requests of users are in
@@ -28,7 +28,8 @@ pub(crate) mod standby;
 pub(crate) mod tests;
 
 pub(crate) use homes::{
-    Hold, Home, Place, begin_recheck, conclude_rechecks, conclude_searches, epoch_at,
-    follow_service, has_places, has_replaced_data, hold, home_of, hostname, instance_nodes,
-    is_at_home, is_exclusive, note_placed, places, returning, take_report, with_new_home,
+    Hold, Home, Place, adopt, begin_recheck, conclude_rechecks, conclude_searches, epoch_at,
+    follow_service, has_places, has_replaced_data, hold, home_of, hostname, install_older_copy,
+    instance_nodes, is_at_home, is_exclusive, meets_constraints, note_placed, places, promote,
+    returning, take_report,
 };

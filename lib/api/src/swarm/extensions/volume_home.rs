@@ -59,8 +59,10 @@ pub struct VolumeHome {
     pub home: String,
     /// `new`, `searching`, `ready`, `moving`, `arriving`, `down`, `missing`, `lost` or `shared`.
     pub state: String,
-    /// `keep`, `move`, `cache`, or empty.
+    /// `auto`, `keep`, `move`, `cache`, or empty for `none`.
     pub policy: String,
+    /// Whether it moves along when its tasks have to leave their node.
+    pub moves_with_tasks: bool,
     /// Why a move was aborted, which task has started without the data, or what to do.
     pub message: String,
     /// The move that is under way.
@@ -106,7 +108,11 @@ impl VolumeStandby {
             begun_cycle: standby.cycle,
             ended_cycle: standby.ended,
             requested: standby.is_requested,
-            message: standby.message().to_owned(),
+            message: if standby.is_automatic {
+                String::new()
+            } else {
+                standby.message().to_owned()
+            },
         }
     }
 }
@@ -145,7 +151,7 @@ pub fn hostname(node: &Node) -> String {
 
 impl VolumeHome {
     /// Whether the home's copy is the only one that tasks use.
-    pub fn is_strict(&self) -> bool {
+    pub fn requires_home(&self) -> bool {
         matches!(self.policy.as_str(), "keep" | "move")
             && !matches!(self.state.as_str(), "searching" | "shared")
     }
@@ -171,6 +177,7 @@ impl VolumeHome {
             home: find(&volume.node).map_or_else(|| volume.hostname.clone(), hostname),
             state: state.to_owned(),
             policy: volume.policy().name().to_owned(),
+            moves_with_tasks: volume.moves_with_tasks(),
             message: volume.message.clone(),
             r#move: volume.moving.as_ref().map(|moving| VolumeMove {
                 target: find(&moving.target).map(hostname).unwrap_or_default(),
@@ -180,6 +187,7 @@ impl VolumeHome {
             }),
             copies: Vec::new(),
             standby: (volume.standby.as_ref())
+                .filter(|standby| !standby.is_automatic || standby.copy.is_some())
                 .map(|it| VolumeStandby::from_core(it, find(&it.copy_node))),
         }
     }

@@ -15,7 +15,8 @@ pub use self::mount::*;
 pub use self::privileges::*;
 use super::{
     Annotations, Attachment, Condition, Endpoint, FileKind, FileReference, GenericResource, Labels,
-    LocalImage, LogDriver, Meta, Platform, PortConfig, PublishMode, ResourceRequirements, Version,
+    LocalImage, LogDriver, Meta, Platform, PortConfig, ProgramKind, PublishMode,
+    ResourceRequirements, Version,
 };
 use crate::{
     id::{NetworkId, NodeId, ServiceId, TaskId},
@@ -290,6 +291,9 @@ pub struct ContainerStatus {
     /// The path of the first such volume. Empty if an agent before 0.5.0 has made the container.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_volume_path: String,
+    /// The kind of its program, which may be its image's default. Known from Ready on.
+    #[serde(skip_serializing_if = "ProgramKind::is_other")]
+    pub program_kind: ProgramKind,
 }
 
 /// The specification of a service's tasks.

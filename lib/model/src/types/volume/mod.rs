@@ -2,7 +2,9 @@
 //! services.
 
 mod backup;
+mod policy;
 mod standby;
+mod user;
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::time::Duration;
@@ -10,7 +12,9 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::backup::*;
+pub use self::policy::*;
 pub use self::standby::*;
+pub use self::user::*;
 use super::{Labels, Meta};
 use crate::{
     id::{NodeId, VolumeId},
@@ -68,7 +72,14 @@ pub struct Volume {
     /// Present while the volume has a standby copy, or should have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub standby: Option<Standby>,
-    /// The cycle whose standby copy the operator has made the data, or the number of its restore.
+    /// The home's last report about changes, while the volume is due an automatic standby copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watch: Option<Watch>,
+    /// The hostname of a former home with writes that an automatic promotion lacks, until the
+    /// operator accepts that.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub set_aside_on: String,
+    /// The cycle whose standby copy has become the data, or the number of its restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promoted: Option<u64>,
     /// The record of its off-site backups.
@@ -102,128 +113,6 @@ pub enum VolumeData {
     Missing,
     /// The home's volume has driver options, so its data is elsewhere, and no task follows it.
     Shared,
-}
-
-/// The value of the label `swarm.volume.policy`, from the least strict to the strictest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum VolumePolicy {
-    /// Tasks are placed without regard to the volume.
-    Cache,
-    /// No label: tasks go to the home if it can take them, and wait a while if it is away.
-    #[default]
-    Prefer,
-    /// Tasks run only at the home, and a drain moves the data.
-    Move,
-    /// Tasks run only at the home.
-    Keep,
-}
-
-impl VolumePolicy {
-    /// Whether tasks never run without the data.
-    pub fn is_strict(self) -> bool {
-        self >= Self::Move
-    }
-
-    /// The value of the label.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Cache => "cache",
-            Self::Prefer => "",
-            Self::Move => "move",
-            Self::Keep => "keep",
-        }
-    }
-}
-
-/// A service that mounts a volume, or did until it was removed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct VolumeUser {
-    /// The service's name, which a new deployment has too.
-    pub service: String,
-    /// Its policy.
-    pub policy: VolumePolicy,
-    /// Whether it writes, and beside whom.
-    pub access: VolumeAccess,
-    /// Whether it exists and wants tasks with the volume.
-    pub is_active: bool,
-    /// The slot that follows the volume, if the service has further writing replicas.
-    pub slot: Option<u64>,
-    /// The copies that the further replicas have last written, at most one for each node.
-    pub replicas: Vec<ReplicaCopy>,
-    /// The source of its mount, with the templates.
-    pub source: String,
-    /// The target of its mount.
-    pub target: String,
-    /// A hash of image repository, entrypoint, arguments and mount. Services with the same one count
-    /// as replicas of one. A job has none.
-    pub program: Option<u64>,
-    /// Whether its label admits no other writer.
-    pub is_sole_writer: bool,
-    /// Whether the home has drawn no writing task of it, or another instance has run there since. A
-    /// job stays a newcomer.
-    pub is_newcomer: bool,
-}
-
-impl VolumeUser {
-    /// Whether no copy may draw tasks of both, which may be the same service.
-    pub fn excludes(&self, other: &Self, policy: VolumePolicy) -> bool {
-        (self.is_sole_writer || other.is_sole_writer || self.is_instance_of(other))
-            && !self.access.tolerates_writers(policy)
-            && !other.access.tolerates_writers(policy)
-    }
-
-    /// Whether a task of one also waits while a task of the other has the copy.
-    pub fn waits_for(&self, other: &Self, policy: VolumePolicy) -> bool {
-        self.excludes(other, policy)
-            && (policy.is_strict() || self.is_sole_writer || other.is_sole_writer)
-    }
-
-    /// Whether the tasks of both count as replicas of one service.
-    pub fn is_instance_of(&self, other: &Self) -> bool {
-        self.service == other.service || (self.program.is_some() && self.program == other.program)
-    }
-}
-
-/// The copy of a further writing replica, which prefers that node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ReplicaCopy {
-    /// The replica's slot.
-    pub slot: u64,
-    /// The node.
-    pub node: NodeId,
-}
-
-/// A service's access to a volume.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum VolumeAccess {
-    /// A leader of 0.4.0 has written the record.
-    #[default]
-    Unknown,
-    /// The service only reads.
-    ReadOnly,
-    /// A copy draws one instance of the service.
-    Exclusive,
-    /// The service wrote beside another before 0.6.0, and may go on, even as its instance. A strict
-    /// policy ends that.
-    Colocated,
-    /// The service wrote beside others under a strict policy of 0.4.0, and may go on. The tasks of one slot
-    /// still exclude each other.
-    Inherited,
-    /// Its label consents to any number of writers.
-    Shared,
-}
-
-impl VolumeAccess {
-    /// Whether the service's tasks may be drawn to a copy that another instance writes to.
-    pub fn tolerates_writers(self, policy: VolumePolicy) -> bool {
-        match self {
-            Self::Unknown | Self::ReadOnly | Self::Inherited | Self::Shared => true,
-            Self::Colocated => !policy.is_strict(),
-            Self::Exclusive => false,
-        }
-    }
 }
 
 /// A copy that is not the home's: an abandoned home, or where a writer has started without the data.
@@ -344,6 +233,9 @@ pub struct MoveRetry {
     pub not_before: Timestamp,
     /// Whether the operator has cancelled it. The leader then begins no other for the same drain.
     pub is_cancelled: bool,
+    /// Whether the last attempt has found no target, or another obstacle, and has begun no move.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_blocked: bool,
     /// The last target, which is chosen last.
     pub target: NodeId,
 }
@@ -365,6 +257,10 @@ pub struct OldCopy {
     /// Whether that other copy was a standby. The node then also sets this one aside.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub is_newer: bool,
+    /// The [`Watch::fingerprint`] of the state that was promoted automatically. A copy that still has
+    /// it is deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<u64>,
 }
 
 impl OldCopy {
@@ -379,17 +275,6 @@ impl OldCopy {
 }
 
 impl Volume {
-    /// The strictest policy of its users.
-    pub fn policy(&self) -> VolumePolicy {
-        let strictest = self.users.iter().map(|user| user.policy).max();
-        let policy = strictest.unwrap_or_default();
-        if policy == VolumePolicy::Prefer && self.is_pinned {
-            VolumePolicy::Keep
-        } else {
-            policy
-        }
-    }
-
     /// Whether the nodes are searched for data that a home was known to have.
     pub fn is_lost(&self) -> bool {
         self.node.is_empty() && self.data != VolumeData::Expected

@@ -18,6 +18,9 @@ use crate::{
 pub struct Standby {
     /// The service whose label asks for it. Empty if the volume is only mounted beside such a one.
     pub service: String,
+    /// Whether no label asks for it. Its cycles follow the volume's changes, and freeze nothing.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_automatic: bool,
     /// The target of the cycles. Empty until a node fits.
     pub node: NodeId,
     /// The volumes of the last cycle, ordered by name.
@@ -59,6 +62,40 @@ pub struct Standby {
     pub images: Vec<String>,
 }
 
+/// A home's report about the changes of a volume that is due an automatic standby copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Watch {
+    pub state: WatchState,
+    /// The hash of the names, sizes and times of a quiet volume's files.
+    pub fingerprint: u64,
+    /// The first cycle that has read the files in this state, or 0.
+    pub unchanged_since: u64,
+}
+
+/// The size and the activity of a watched volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WatchState {
+    /// No agent watches it, while its containers may write.
+    #[default]
+    Unknown,
+    /// It has just changed.
+    Changing,
+    /// It is small, and changes less than once a minute.
+    Quiet,
+    /// It changes more often, or cannot be watched.
+    Busy,
+    /// It exceeds [`Watch::MAX_BYTES`] or [`Watch::MAX_FILES`].
+    Large,
+}
+
+impl Watch {
+    /// The size of the largest volume that is copied automatically.
+    pub const MAX_BYTES: u64 = 16 << 20;
+    /// The most files and directories of such a volume.
+    pub const MAX_FILES: u64 = 256;
+}
+
 /// The errors of a cycle on which the leader acts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CycleFault {
@@ -75,6 +112,11 @@ impl Standby {
     /// The cycle that is under way.
     pub fn running(&self) -> Option<u64> {
         Some(self.cycle).filter(|cycle| *cycle > self.ended)
+    }
+
+    /// Whether an automatic copy is no longer needed, so that its nodes delete it.
+    pub fn is_retired(&self) -> bool {
+        self.is_automatic && self.node.is_empty() && self.copy.is_none()
     }
 
     /// The nodes that have a copy, or get one.
@@ -101,6 +143,24 @@ impl Volume {
     pub fn is_served_by(&self, home: Option<&Node>) -> bool {
         home.is_some_and(|it| it.status.state != NodeState::Down)
             && self.data != VolumeData::Missing
+    }
+
+    /// The state of its watch.
+    pub fn watch_state(&self) -> WatchState {
+        self.watch.unwrap_or_default().state
+    }
+
+    /// The automatic standby copy, if the home's last report knew no later change.
+    pub fn current_copy(&self) -> Option<&Generation> {
+        let watch = self
+            .watch
+            .filter(|watch| watch.state == WatchState::Quiet)?;
+        let standby = self.standby.as_ref()?;
+        let copy = standby.copy.as_ref()?;
+
+        let has_last_change = (1..=copy.cycle).contains(&watch.unchanged_since);
+        let is_elsewhere = standby.copy_node != self.node;
+        (standby.is_automatic && has_last_change && is_elsewhere).then_some(copy)
     }
 }
 

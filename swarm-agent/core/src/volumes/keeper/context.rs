@@ -35,6 +35,7 @@ pub(super) enum Owner {
     Round,
     Measurement,
     SlotCare,
+    Watcher,
     Replication(ReplicationKey),
     Source(RequestId),
 }
@@ -55,6 +56,8 @@ pub(super) struct Context {
     /// The time of the present step, on a clock that never goes back.
     pub(super) now: Duration,
     pub(super) commands: Vec<Command>,
+    /// The volumes whose snapshots have begun in the present step, with the cycles.
+    pub(super) snapshots: Vec<(String, u64)>,
     jobs: BTreeMap<JobId, RunningJob>,
     started_jobs: u64,
     /// The volumes that have an exclusive job.

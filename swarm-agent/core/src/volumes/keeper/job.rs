@@ -75,6 +75,11 @@ pub enum Action {
         group: Vec<String>,
         limit: Duration,
     },
+    /// Take the snapshots of an automatic standby copy while the writers run. Fails if a file changes.
+    Snapshot { group: Vec<String> },
+    /// Measure a small volume, and report its next change as [`super::Event::Changed`]:
+    /// [`Outcome::Survey`].
+    Survey,
     /// Write the file that says what a destination has.
     Mark(Mark),
     /// Read the slots of the standby copy: [`Outcome::Slots`].
@@ -177,6 +182,8 @@ pub enum Outcome {
     Number(u64),
     Slots(Box<StandbyCopy>),
     Passed(Passed),
+    /// The volume's fingerprint, or `None` if it exceeds a limit of [`swarm_model::types::Watch`].
+    Survey(Option<u64>),
 }
 
 /// The slots of a volume.
@@ -267,4 +274,5 @@ impl Outcome {
     accessor!(into_number, Number, u64);
     accessor!(into_slots, Slots, Box<StandbyCopy>);
     accessor!(into_passed, Passed, Passed);
+    accessor!(into_survey, Survey, Option<u64>);
 }

@@ -25,6 +25,8 @@ pub enum Event {
     /// A task with this volume has ended. The leader keeps the record of a volume that does not
     /// exist for as long as a task may create it, so the node reports again.
     TaskEnded(String),
+    /// A file of this volume has changed since its last [`super::Action::Survey`] began.
+    Changed(String),
     /// A task is about to mount this volume. The reply is [`Command::Admitted`].
     AdmissionRequested(RequestId, String),
     /// The target of a move or a cycle asks for a pass. The reply is [`Command::Sent`].

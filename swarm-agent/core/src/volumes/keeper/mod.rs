@@ -4,6 +4,7 @@
 //! ```text
 //!                 ┌─ round        the disk follows the record; tasks are admitted
 //!   each volume ──┼─ measurement  the source of a move checks and measures it
+//!                 ├─ watcher      the home reports the changes of a small volume
 //!                 └─ slot_care    standby slots between cycles
 //!   each copy ────── replication  a move to this node, a cycle to it, or a backup's local copy
 //!   each request ─── source       a pass for the target of a move or a cycle
@@ -28,6 +29,7 @@ mod slot_care;
 mod source;
 #[cfg(test)]
 mod tests;
+mod watcher;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -45,6 +47,7 @@ use self::{
     round::{Round, Turn},
     slot_care::SlotCare,
     source::Source,
+    watcher::Watcher,
 };
 pub use self::{
     job::{
@@ -65,6 +68,7 @@ struct Tracked {
     round: Round,
     measurement: Option<Measurement>,
     slot_care: SlotCare,
+    watcher: Watcher,
     /// The last cycle of the group that begins with this volume.
     ended_cycle: Option<EndedCycle>,
     /// Whether the last round has deleted all leftovers of a volume without a record.
@@ -125,7 +129,9 @@ impl Keeper {
         let replications = self.replications.values();
         let passes = replications.filter_map(|replication| replication.wake_at(&self.context));
         let deadline = self.source.wake_at(&self.context);
-        passes.chain(poll).chain(deadline).min()
+        let tracked = self.volumes.values();
+        let surveys = tracked.filter_map(|tracked| tracked.watcher.wake_at());
+        passes.chain(surveys).chain(poll).chain(deadline).min()
     }
 
     fn take(&mut self, event: Event) {
@@ -140,6 +146,12 @@ impl Keeper {
             Event::TaskEnded(name) => {
                 if self.volumes.contains_key(&name) {
                     self.report_again(&name);
+                }
+            }
+            Event::Changed(name) => {
+                if let Some(tracked) = self.volumes.get_mut(&name) {
+                    tracked.watcher.note_change(self.context.now);
+                    self.touched.insert(name);
                 }
             }
             Event::AdmissionRequested(request, name) => {
@@ -167,7 +179,10 @@ impl Keeper {
                 }
             }
             Event::Finished(job, result) => self.finish(job, result),
-            Event::Timer => self.poll_if_due(),
+            Event::Timer => {
+                self.poll_if_due();
+                self.touch_due_watchers();
+            }
         }
     }
 
@@ -185,6 +200,7 @@ impl Keeper {
         tracked.poll();
         tracked.round.reported.forget();
         tracked.slot_care.reported.forget();
+        tracked.watcher.reported.forget();
     }
 
     fn assign(&mut self, records: Vec<VolumeInfo>) {
@@ -225,6 +241,22 @@ impl Keeper {
         }
     }
 
+    fn touch_due_watchers(&mut self) {
+        for (name, tracked) in &self.volumes {
+            let due = tracked.watcher.wake_at();
+            if due.is_some_and(|due| due <= self.context.now) {
+                self.touched.insert(name.clone());
+            }
+        }
+    }
+
+    /// Tells the watchers which snapshots the source has begun.
+    fn note_snapshots(&mut self) {
+        for (name, cycle) in mem::take(&mut self.context.snapshots) {
+            self.track(&name).watcher.note_snapshot(cycle);
+        }
+    }
+
     fn withdraw(&mut self, request: RequestId) {
         self.source.withdraw(request, &mut self.context);
 
@@ -258,6 +290,11 @@ impl Keeper {
                 }
                 self.touch_group(name);
             }
+            Owner::Watcher => {
+                if let Some(tracked) = self.volumes.get_mut(name) {
+                    tracked.watcher.finish(result, self.context.now);
+                }
+            }
             Owner::Replication(key) => {
                 if let Some(replication) = self.replications.get_mut(&key) {
                     replication.finish(result, &self.context);
@@ -272,6 +309,7 @@ impl Keeper {
         loop {
             self.advance_replications();
             self.source.advance(&mut self.context);
+            self.note_snapshots();
             if self.begin_backup() {
                 continue;
             }
@@ -291,10 +329,12 @@ impl Keeper {
             return;
         };
         tracked.round.advance(name, has_move, &mut self.context);
+        tracked.watcher.advance(name, &mut self.context);
 
         let is_done = tracked.is_cleared
             && tracked.round.is_at_rest()
             && tracked.slot_care.is_done()
+            && tracked.watcher.is_idle()
             && tracked.measurement.is_none();
         if is_done && self.context.record(name).is_none() {
             self.volumes.remove(name);

@@ -5,7 +5,7 @@
 use alloc::{boxed::Box, string::ToString as _, vec::Vec};
 use core::mem;
 
-use swarm_model::volumes::VolumeFact;
+use swarm_model::{types::Watch, volumes::VolumeFact};
 
 use super::{
     context::{Context, LastReport, Owner},
@@ -22,6 +22,8 @@ enum Stage {
     Applying,
     /// The next step depends on the containers.
     ListingUsers(Box<OnDisk>),
+    /// A former home's copy is compared with the state that was promoted.
+    Comparing(Box<OnDisk>),
     /// A cancelled move has yet to leave the staging directory.
     AwaitingStaging,
     Tidying,
@@ -42,6 +44,8 @@ pub(super) struct Round {
     /// Whether the record or the disk may have changed since the last read began.
     pub(super) is_due: bool,
     pub(super) reported: LastReport,
+    /// Whether the slots were verified just before the last read.
+    is_verified: bool,
     /// The admissions that have arrived since the last read began.
     waiting: Vec<RequestId>,
     /// The admissions that the present round decides.
@@ -88,6 +92,9 @@ impl Round {
             Stage::ListingUsers(disk) => {
                 self.decide_by_users(name, disk, &outcome.into_users()?, context)
             }
+            Stage::Comparing(disk) => {
+                Ok(self.decide_by_fingerprint(name, disk, outcome.into_survey()?, context))
+            }
             Stage::Tidying | Stage::Idle | Stage::AwaitingStaging => Ok(None),
         });
 
@@ -111,7 +118,7 @@ impl Round {
         if volume.moving.is_some() {
             let fact = VolumeFact::Failed(error.to_string());
             self.reported.send(name, fact, context);
-        } else if volume.node.is_empty() && !volume.policy().is_strict() {
+        } else if volume.node.is_empty() && !volume.policy().searches_first() {
             self.reported.send(name, VolumeFact::Absent, context);
         }
     }
@@ -139,6 +146,13 @@ impl Round {
             self.stage = Stage::AwaitingStaging;
             return Some(Turn::NeedsStaging);
         }
+        // `volume adopt` has the copy checked beforehand, and an automatic promotion does not.
+        if is_small_promotion(&step, &disk) && !mem::replace(&mut self.is_verified, true) {
+            self.start(Stage::Applying, name, Action::VerifySlots, context);
+            return None;
+        }
+        self.is_verified = false;
+
         if step.changes_disk() {
             self.start(Stage::Applying, name, Action::Apply(step), context);
             return None;
@@ -146,7 +160,7 @@ impl Round {
 
         let needs_users = matches!(
             step,
-            NodeStep::Report(VolumeFact::Sealed) | NodeStep::SetAsideUnused
+            NodeStep::Report(VolumeFact::Sealed) | NodeStep::SetAsideUnused | NodeStep::Compare(_)
         );
         if let NodeStep::Report(fact) = &step
             && !needs_users
@@ -185,7 +199,30 @@ impl Round {
             self.start(Stage::Applying, name, action, context);
             return Ok(None);
         }
+        if matches!(step, NodeStep::Compare(_)) && is_unused {
+            self.start(Stage::Comparing(disk), name, Action::Survey, context);
+            return Ok(None);
+        }
         Ok(Some(Turn::Settled(NodeStep::Rest, disk)))
+    }
+
+    /// Deletes a former home's copy only if it has nothing that the promoted one lacks.
+    fn decide_by_fingerprint(
+        &mut self,
+        name: &str,
+        disk: Box<OnDisk>,
+        found: Option<u64>,
+        context: &mut Context,
+    ) -> Option<Turn> {
+        if let NodeStep::Compare(promoted) = next_step(name, &disk, context) {
+            if found == Some(promoted) {
+                let action = Action::Apply(NodeStep::Delete);
+                self.start(Stage::Applying, name, action, context);
+                return None;
+            }
+            self.reported.send(name, VolumeFact::Diverged, context);
+        }
+        Some(Turn::Settled(NodeStep::Rest, disk))
     }
 
     /// Replies to the round's admissions, or returns the step that has to come first.
@@ -214,6 +251,15 @@ impl Round {
             context.commands.push(reply);
         }
     }
+}
+
+/// Whether the step takes a copy that is as small as an automatic one.
+fn is_small_promotion(step: &NodeStep, disk: &OnDisk) -> bool {
+    let NodeStep::Promote(number, _) = step else {
+        return false;
+    };
+    let slot = disk.standby[usize::from(*number)].as_ref();
+    slot.is_some_and(|slot| slot.generation.files <= Watch::MAX_FILES)
 }
 
 fn next_step(name: &str, disk: &OnDisk, context: &Context) -> NodeStep {

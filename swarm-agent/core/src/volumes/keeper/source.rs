@@ -302,13 +302,22 @@ impl Source {
             self.take_held(name, HeldPass::Live(pass.cycle))?;
         }
 
-        let stage = Stage::Freezing(standby.group.clone());
-        let action = Action::Freeze {
-            purpose: FreezePurpose::Standby,
-            group: standby.group.clone(),
-            limit: standby.max_freeze,
+        let group = standby.group.clone();
+        let action = if standby.is_automatic {
+            Action::Snapshot {
+                group: group.clone(),
+            }
+        } else {
+            Action::Freeze {
+                purpose: FreezePurpose::Standby,
+                group: group.clone(),
+                limit: standby.max_freeze,
+            }
         };
-        self.start(id, stage, action, context);
+
+        let begun = group.iter().map(|name| (name.clone(), pass.cycle));
+        context.snapshots.extend(begun);
+        self.start(id, Stage::Freezing(group), action, context);
         Ok(())
     }
 

@@ -61,7 +61,7 @@ async fn pin_homes(app: &mut App, group: &Group) -> Outcome {
 
 /// Fails if a volume has begun to move since the plan was made.
 async fn check_homes(client: &Client, group: &Group) -> Outcome {
-    for home in homes(client).await?.iter().filter(|it| it.is_strict()) {
+    for home in homes(client).await?.iter().filter(|it| it.requires_home()) {
         let mut copies = group
             .volumes
             .iter()

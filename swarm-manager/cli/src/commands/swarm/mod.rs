@@ -151,7 +151,7 @@ fn spec_flags() -> Vec<Flag> {
         flag(
             "volume-policy",
             Kind::Text,
-            "Policy for the volumes of services without the label swarm.volume.policy (\"keep\", \"move\", \"cache\", \"none\")",
+            "Policy for the volumes of services without the label swarm.volume.policy (\"auto\", \"keep\", \"move\", \"cache\", \"none\")",
         ),
     ];
     flags.extend(ca_flags());

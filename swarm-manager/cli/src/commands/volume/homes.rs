@@ -263,11 +263,11 @@ pub(in crate::commands) async fn drain_warnings(app: &App, node: &str) -> Vec<St
     let has_data = |it: &&VolumeHome| it.node_id == node.id;
     let warning = |volume: &VolumeHome| {
         let consequence = match volume.policy.as_str() {
-            _ if volume.state == "shared" && !volume.policy.is_empty() => return None,
+            "keep" | "move" | "cache" if volume.state == "shared" => return None,
             _ if volume.state == "shared" => {
                 "has driver options or a plugin only here: on a node without them, its tasks get an empty local volume"
             }
-            "move" => {
+            _ if volume.moves_with_tasks => {
                 "moves to a node that can take it; `volume ls --all-nodes` shows how far it is"
             }
             "keep" => "is kept here, and its tasks stay pending until `volume move`",

@@ -15,8 +15,8 @@ use swarm_model::{
     volumes::{is_name, shrinkage},
 };
 
-use super::super::volume::install_older_copy;
 use crate::volumes::backups::{DueJob, edit, jobs, put, records, restores, runs};
+use crate::volumes::install_older_copy;
 
 /// The most removed volumes that `backup ls` lists. The repositories of earlier ones stay too.
 const MAX_REMOVED: usize = 500;

@@ -3,6 +3,7 @@
 use alloc::{format, string::String};
 
 use swarm_model::{
+    requests::node_argument,
     store::Store,
     time::Timestamp,
     types::{Condition, ConditionKind, Node, Task, Volume},
@@ -42,11 +43,7 @@ pub(super) fn promotion(
     if volume.other_copy(&standby.copy_node).is_some() {
         return None;
     }
-    let host = &store
-        .node(&standby.copy_node)?
-        .description
-        .as_ref()?
-        .hostname;
+    let host = node_argument(store, store.node(&standby.copy_node)?);
     let age = standby.copy.as_ref()?.age(now);
     // The managers refuse even a forced promotion on a home that has its data again.
     let force = if volume.node == standby.copy_node {

@@ -168,17 +168,19 @@ fn volumes_decide_order_moves_waits_and_starts_without_data() {
     };
     let head = "Update db: replaces 1 task, stop-first";
     assert_eq!(
-        elsewhere(""),
+        elsewhere("none"),
         [
             head,
             GAP,
             "! db.1 would start without the data of volume data, which is on n2"
         ]
     );
-    assert_eq!(
-        elsewhere("move"),
-        [head, GAP, "volume data moves from n2 to n3"]
-    );
+    for policy in ["", "move"] {
+        assert_eq!(
+            elsewhere(policy),
+            [head, GAP, "volume data moves from n2 to n3"]
+        );
+    }
     let kept = elsewhere("keep");
     let waits = |it: &String| it.starts_with("! 1 task would wait: volume data is on n2");
     assert!(kept.iter().any(waits), "{kept:?}");

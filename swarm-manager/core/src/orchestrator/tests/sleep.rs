@@ -312,7 +312,7 @@ fn a_wake_waits_for_room_where_its_data_is() {
         spec.task.resources.reservations.nano_cpus = 3_000_000_000;
     };
     reserve(&mut spec);
-    let (mut world, db) = World::with(spec);
+    let (mut world, db) = World::under_none(spec);
     world.wait(30);
     let mut rival = service_spec("rival", 1);
     reserve(&mut rival);

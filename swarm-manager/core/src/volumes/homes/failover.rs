@@ -16,7 +16,7 @@ use swarm_model::{
 };
 
 use super::{
-    hostname, is_up,
+    auto, hostname, is_up,
     placement::is_displaced,
     users::add_user,
     with_new_home,
@@ -44,7 +44,7 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
         volume.users[index].slot.get_or_insert(task.slot);
         let mut user = volume.users[index].clone();
         let copy = volume.node_of(&user.service).clone();
-        if copy != task.node && (policy.is_strict() || is_unused(draft, &volume)) {
+        if copy != task.node && (policy.requires_home() || is_unused(draft, &volume)) {
             volume = with_new_home(draft, volume, &task.node, rng);
         } else if copy != task.node {
             let own = (copy != volume.node).then(|| hostname(draft, &copy));
@@ -199,10 +199,12 @@ fn settle(draft: &Draft<'_>, mut volume: Volume, task: &Task, rng: &mut dyn Rand
         .is_some_and(|it| it.spec.availability != Availability::Drain);
     let is_available = is_active && is_up(draft, &home);
     let is_failover = !is_available && volume.residents().any(|it| it.service == *name);
-    // Idle services follow a failover, and otherwise keep the copy that they have written.
+    // Idle services follow a failover unless they would wait, and otherwise keep their copy.
     let stays = |it: &&VolumeUser| {
         it.service != *name
-            && (!is_failover || wanted(draft, it).any(|it| it.node == home || it.node.is_empty()))
+            && (!is_failover
+                || auto::holds(draft, &volume, it)
+                || wanted(draft, it).any(|it| it.node == home || it.node.is_empty()))
     };
     let staying: Vec<VolumeUser> = volume.residents().filter(stays).cloned().collect();
     let mut others = followed(draft, task)
@@ -212,7 +214,7 @@ fn settle(draft: &Draft<'_>, mut volume: Volume, task: &Task, rng: &mut dyn Rand
         .iter()
         .any(|it| draft.service_by_name(&it.service).is_some())
         || (is_available && others.any(|it| *it.node_of(name) == task.node));
-    let is_fixed = volume.policy().is_strict() || volume.moving.is_some();
+    let is_fixed = volume.policy().requires_home() || volume.moving.is_some();
     if is_needed || is_fixed || volume.own_copy(name).is_some() {
         volume.bind(name, &task.node);
         return volume;

@@ -7,7 +7,10 @@ use swarm_model::{
     volumes::{followed, image_volume, mounted},
 };
 
-use super::placement::{holding_data, is_displaced, ranked, stays};
+use super::{
+    local_data::holding_data,
+    placement::{is_displaced, ranked, stays},
+};
 
 /// What its volumes say about a task that has a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +37,7 @@ pub(crate) fn hold(draft: &Draft<'_>, task: &Task) -> Hold {
             return is_leaving && task.status.state >= TaskState::Assigned;
         }
         // A new label stops nothing that runs.
-        (policy.is_strict() && task.status.state < TaskState::Starting)
+        (policy.requires_home() && task.status.state < TaskState::Starting)
             || is_displaced(task, volume)
             || draft.node(&task.node).is_some_and(Node::is_replaced)
     });
@@ -43,7 +46,7 @@ pub(crate) fn hold(draft: &Draft<'_>, task: &Task) -> Hold {
         && matches!(home_of(draft, task), Home::At(home) if home != task.node);
     if is_evicted || is_misplaced || has_replaced_data(draft, task) {
         Hold::Evicted
-    } else if stays(draft, task, &task.node) {
+    } else if stays(draft, task) {
         Hold::Stays
     } else {
         Hold::Free
@@ -73,8 +76,10 @@ pub(crate) enum Home {
 /// See [`Home`].
 pub(crate) fn home_of(draft: &Draft<'_>, task: &Task) -> Home {
     let all = ranked(draft, task);
-    let is_strict = followed(draft, task).iter().any(|it| it.1.is_strict());
-    if is_strict || holding_data(draft, task).is_some() || all.iter().any(|it| it.is_required) {
+    let has_label = followed(draft, task)
+        .iter()
+        .any(|(_, policy)| policy.requires_home());
+    if has_label || holding_data(draft, task).is_some() || all.iter().any(|it| it.is_required) {
         return Home::Enforced;
     }
     let mut own = all.iter().filter(|it| !it.is_taken && !it.node.is_empty());

@@ -2,7 +2,7 @@
 //! follow it. Four rules hold:
 //!
 //! 1. **A copy draws one instance of a writing service.** Further ones are placed as Docker places
-//!    them, and wait under `keep` and `move`. No other rule overrides this one.
+//!    them, and wait under `keep` and `move`, as a renamed database does under `auto`. No other rule overrides this one.
 //! 2. **A slot stays with the copy that it last wrote.** No other service parts the two.
 //! 3. **Different services and jobs that name one volume share it**, on its node.
 //! 4. **The policy says what happens when that node is unavailable.**
@@ -17,12 +17,18 @@
 //! | `recheck` | the leader | which copy is the latest after a restore |
 //! | `search` | the leader | which node has a volume without a home |
 //! | `writers` | the scheduler, the orchestrators | rule 1 |
+//! | `auto` | the scheduler, the orchestrators | rule 4 without a label |
+//! | `local_data` | the scheduler | the nodes of bind mounts, which have no home |
 //! | `placement` | the scheduler | where a task may run, with rules 3 and 4 |
 //! | `hold` | the orchestrators | whether a task stays on its node |
 //! | `reports` | the leader | what the nodes' reports change |
+//! | `adoption` | the operator, the leader | which other copy becomes the data |
 
+mod adoption;
+mod auto;
 mod failover;
 mod hold;
+mod local_data;
 mod placement;
 mod recheck;
 mod reports;
@@ -42,9 +48,12 @@ use swarm_model::{
     types::{MoveRetry, NodeState, Volume, VolumeData},
 };
 
+pub(crate) use adoption::{adopt, install_older_copy, promote};
+pub(crate) use auto::{labelled_wait, meets_constraints};
 pub(crate) use failover::note_placed;
 pub(crate) use hold::{Hold, Home, has_replaced_data, hold, home_of, is_at_home};
-pub(crate) use placement::{Place, has_places, immovable_data, places, returning};
+pub(crate) use local_data::immovable_data;
+pub(crate) use placement::{Place, has_places, places, required_homes, returning};
 pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
 pub(crate) use search::{conclude_searches, is_searched};
@@ -94,6 +103,7 @@ pub(crate) fn with_new_home(
         search: Vec::new(),
         moving: None,
         standby: None,
+        watch: None,
         promoted: None,
         restored_at: None,
         awaits_restore: false,

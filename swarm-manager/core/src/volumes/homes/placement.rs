@@ -13,13 +13,14 @@ use swarm_model::{
         VolumeAccess, VolumeData, VolumePolicy, VolumeUser,
     },
     volumes::{
-        followed, image_volume, live_tasks, local_data, mounted, policy_for, policy_of, prototype,
-        user_of,
+        followed, image_volume, live_tasks, mounted, policy_for, policy_of, prototype, user_of,
     },
 };
 
 use super::{
-    hostname, is_up, recheck, search,
+    auto, hostname, is_up,
+    local_data::{self, holding_data, immovable_data},
+    recheck, search,
     writers::{self, has_instance, holder, wanted},
 };
 
@@ -32,15 +33,33 @@ pub(crate) struct Place {
     pub(crate) node: Node,
     /// Whether the task waits if the node cannot take it.
     pub(crate) is_required: bool,
+    /// Whether the policy `auto` is the reason for that. The data then leaves a node without room.
+    pub(crate) is_held: bool,
     /// Whether a node that keeps rejecting the task is given up.
     pub(crate) is_tentative: bool,
     /// Whether the task waits for room there: a service that wakes would have run there all along.
     pub(crate) waits_for_room: bool,
+    /// Whether a start-first task goes elsewhere rather than have its predecessor stopped for room.
+    pub(crate) spares_predecessor: bool,
     /// Until when the task waits for the node, which is down or shuts down.
     pub(crate) awaited_until: Option<Timestamp>,
 }
 
 impl Place {
+    /// A node that the task prefers, unless that keeps rejecting it.
+    const fn preferred(data: String, node: Node) -> Self {
+        Self {
+            data,
+            node,
+            is_required: false,
+            is_held: false,
+            is_tentative: true,
+            waits_for_room: false,
+            spares_predecessor: false,
+            awaited_until: None,
+        }
+    }
+
     /// Keeps a service that sleeps with its data, on a node that has become full or is paused.
     fn kept_if(mut self, is_kept: bool) -> Self {
         self.waits_for_room = is_kept;
@@ -58,6 +77,8 @@ pub(super) struct Followed<'d> {
     /// The home, or the node of the service's own copy.
     pub(super) node: &'d NodeId,
     pub(super) is_required: bool,
+    /// Whether the policy `auto` is the reason for that.
+    is_held: bool,
     /// Whether the copy draws another instance of the service.
     pub(super) is_taken: bool,
 }
@@ -66,6 +87,12 @@ impl Followed<'_> {
     /// Whether the copy is the one that the task's service has written.
     fn is_own(&self) -> bool {
         !self.is_taken && (!self.user.is_newcomer || *self.node != self.volume.node)
+    }
+
+    /// Requires the copy, if the policy `auto` says so.
+    fn hold(&mut self, draft: &Draft<'_>) {
+        self.is_held = auto::holds(draft, self.volume, &self.user);
+        self.is_required |= self.is_held;
     }
 }
 
@@ -86,14 +113,18 @@ pub(super) fn ranked<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<Followed<'d>>
                 holder(draft, volume, &user).is_some(),
             );
             let moves = volume.moving.is_some() && *node == volume.node && !is_taken;
-            let is_required = policy.is_strict() || moves;
-            Some(Followed {
+            let mut followed = Followed {
                 volume,
                 user,
                 node,
-                is_required,
+                is_required: policy.requires_home() || moves,
+                is_held: false,
                 is_taken,
-            })
+            };
+            if followed.is_own() {
+                followed.hold(draft);
+            }
+            Some(followed)
         });
     let mut all: Vec<_> = all.collect();
     all.sort_by_key(|it| {
@@ -107,13 +138,29 @@ pub(super) fn ranked<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<Followed<'d>>
             it.volume.adopted_at,
         ))
     });
+
+    // A task that is new to a volume waits for it too, unless another one takes it elsewhere.
+    let deciding = all.iter().find(|one| !one.is_taken).map(|one| one.node);
+    for one in all.iter_mut().filter(|one| Some(one.node) == deciding) {
+        if !one.is_taken && !one.is_own() && !auto::is_kept_apart(draft, task, one.volume) {
+            one.hold(draft);
+        }
+    }
     all
+}
+
+/// The volumes whose homes the policy `auto` requires for a task.
+pub(crate) fn required_homes<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<&'d Volume> {
+    let held = ranked(draft, task).into_iter();
+    let held = held.filter(|one| one.is_held && *one.node == one.volume.node);
+    held.map(|one| one.volume).collect()
 }
 
 /// Whether [`places`] has anything to say about the task.
 pub(crate) fn has_places(draft: &Draft<'_>, task: &Task) -> bool {
     !followed(draft, task).is_empty()
         || holding_data(draft, task).is_some()
+        || local_data::preferred_node(draft, task).is_some()
         || replica_copy(draft, task).is_some()
 }
 
@@ -158,7 +205,10 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Condi
             .filter_map(|it| draft.node(it));
         places.extend(nodes.map(|it| {
             let is_own = one.is_own() && it.id == *one.node;
-            let place = place(draft, task, one.volume, it, one.is_required);
+            let place = Place {
+                is_held: one.is_held,
+                ..place(draft, task, one.volume, it, one.is_required)
+            };
             place.kept_if(sleeps && is_own && one.volume.data == VolumeData::Present)
         }));
     }
@@ -167,15 +217,12 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Condi
         let copy = replica_copy(draft, task);
         let liked = copy.or_else(|| neighbour(draft, task));
         let liked = liked.map(|(volume, node)| Place {
-            data: format!("volume {}", volume.name),
-            node: node.clone(),
-            is_required: false,
             // A sick node rejects every task, and keeps those whose data it has.
             is_tentative: copy.is_none() || !node.is_sick(),
-            waits_for_room: false,
-            awaited_until: None,
+            ..Place::preferred(format!("volume {}", volume.name), node.clone())
         });
         places.extend(liked.map(|it| it.kept_if(sleeps && copy.is_some())));
+        places.extend(preference_of_local_data(draft, task));
     }
     Ok(places)
 }
@@ -200,13 +247,17 @@ pub(crate) fn returning<'d>(draft: &'d Draft<'_>, task: &Task, node: &NodeId) ->
 /// Fails with the reason if the task can have one of its volumes on no node now.
 fn check_volumes(draft: &Draft<'_>, task: &Task, all: &[Followed<'_>]) -> Result<(), String> {
     for (mount, policy) in followed(draft, task) {
-        if let Some(reason) = obstacle(draft, task, draft.volume(&mount.name), policy) {
+        let is_held = all
+            .iter()
+            .any(|one| one.is_held && one.volume.name == mount.name);
+        if let Some(reason) = obstacle(draft, task, draft.volume(&mount.name), policy, is_held) {
             return Err(format!("volume {} {reason}", mount.name));
         }
     }
     // The policy of a shared volume must not take the task from one that it has written.
+    let has_label = all.iter().any(|one| one.is_required && !one.is_held);
     let holds = |it: &&Followed<'_>| {
-        let is_written = it.is_own() && it.volume.data == VolumeData::Present;
+        let is_written = has_label && it.is_own() && it.volume.data == VolumeData::Present;
         !it.node.is_empty() && (it.is_required || (is_written && is_up(draft, it.node)))
     };
     let mut holding = all.iter().filter(holds);
@@ -263,15 +314,13 @@ fn place(draft: &Draft<'_>, task: &Task, volume: &Volume, node: &Node, is_requir
     let is_new = node.id == volume.node && volume.data == VolumeData::Expected;
     let is_back = volume.aborted > volume.arrived;
     let mut place = Place {
-        data: format!("volume {}", volume.name),
-        node: node.clone(),
         is_required,
         is_tentative: is_new && live_tasks(draft, &node.id, &volume.name).next().is_none(),
-        waits_for_room: false,
         awaited_until: awaited_until(draft, task, volume, node).filter(|_| !is_required),
+        ..Place::preferred(format!("volume {}", volume.name), node.clone())
     };
     let ignores_pause = is_required || is_back || place.awaited_until.is_some();
-    if stays(draft, task, &node.id)
+    if starts_despite_drain(draft, task, &node.id)
         || (node.spec.availability == Availability::Pause && ignores_pause)
     {
         place.node.spec.availability = Availability::Active;
@@ -286,13 +335,19 @@ fn awaited_until(
     volume: &Volume,
     node: &Node,
 ) -> Option<Timestamp> {
-    let labels = &draft.service(&task.service)?.spec.annotations.labels;
-    let is_written = volume
-        .users
-        .iter()
-        .any(|it| it.access != VolumeAccess::ReadOnly);
-    let label = node_wait::wait(labels).unwrap_or_default();
-    let wait = label.or_else(|| is_written.then_some(node_wait::AT_HOME))?;
+    let service = draft.service(&task.service)?;
+    let writers = || volume.users.iter().filter(|user| user.writes());
+    // A reader does not leave before its writer.
+    let waits_long = policy_of(draft, service) != VolumePolicy::Auto
+        || writers().any(|user| user.is_deployed && user.policy == VolumePolicy::Prefer);
+    let default = if waits_long {
+        node_wait::AT_HOME
+    } else {
+        node_wait::BEFORE_FAILOVER
+    };
+
+    let label = node_wait::wait(&service.spec.annotations.labels).unwrap_or_default();
+    let wait = label.or_else(|| writers().next().map(|_| default))?;
     let since = match node.status.state {
         NodeState::Down => node.status.since,
         _ if node.is_shutting_down() => draft.now(),
@@ -301,30 +356,9 @@ fn awaited_until(
     (!wait.is_zero() && node_wait::is_home(node, wait, draft.now())).then(|| since + wait)
 }
 
-/// The first data of a task that holds it on the node where its slot has run.
-pub(super) fn holding_data(draft: &Draft<'_>, task: &Task) -> Option<String> {
-    let data = local_data(&task.spec.container).next()?;
-    let service = draft
-        .service(&task.service)
-        .filter(|it| !it.spec.mode.is_per_node())?;
-    policy_of(draft, service).is_strict().then_some(data)
-}
-
-/// The data of a task that its policy would have to take along, and cannot.
-pub(crate) fn immovable_data(draft: &Draft<'_>, task: &Task) -> Option<String> {
-    let of_image = || {
-        let (volume, service) = (image_volume(task)?, draft.service(&task.service)?);
-        (!service.spec.mode.is_per_node() && policy_of(draft, service).is_strict())
-            .then_some(volume)
-    };
-    holding_data(draft, task).or_else(of_image)
-}
-
+/// The node that a label requires for data that cannot move.
 fn place_of_local_data(draft: &Draft<'_>, task: &Task) -> Result<Option<Place>, String> {
-    let id = draft
-        .service(&task.service)
-        .and_then(|it| it.slot_nodes.get(&task.slot));
-    let Some((data, id)) = holding_data(draft, task).zip(id) else {
+    let Some((data, id)) = holding_data(draft, task).zip(local_data::last_node(draft, task)) else {
         return Ok(None);
     };
     let Some(mut node) = draft.node(id).filter(|it| !it.is_replaced()).cloned() else {
@@ -332,17 +366,31 @@ fn place_of_local_data(draft: &Draft<'_>, task: &Task) -> Result<Option<Place>, 
             "{data} was on a node that has left the swarm: set the label {POLICY}=none until the task has started elsewhere"
         ));
     };
-    if stays(draft, task, id) || node.spec.availability == Availability::Pause {
+
+    if starts_despite_drain(draft, task, id) || node.spec.availability == Availability::Pause {
         node.spec.availability = Availability::Active;
     }
     Ok(Some(Place {
-        data,
-        node,
         is_required: true,
         is_tentative: false,
-        waits_for_room: false,
-        awaited_until: None,
+        ..Place::preferred(data, node)
     }))
+}
+
+/// The node that `auto` prefers for such data. The task does not wait for it, because the directory
+/// may be the same on all nodes.
+fn preference_of_local_data(draft: &Draft<'_>, task: &Task) -> Option<Place> {
+    let (data, node) = local_data::preferred_node(draft, task)?;
+    let mut place = Place {
+        is_tentative: !node.is_sick(),
+        spares_predecessor: true,
+        ..Place::preferred(data, node.clone())
+    };
+
+    if node.spec.availability == Availability::Pause && local_data::is_single(draft, task) {
+        place.node.spec.availability = Availability::Active;
+    }
+    Some(place)
 }
 
 /// Why no task can have the volume now.
@@ -351,11 +399,12 @@ fn obstacle(
     task: &Task,
     volume: Option<&Volume>,
     policy: VolumePolicy,
+    is_held: bool,
 ) -> Option<String> {
     const SEARCHING: &str = "is being searched for on the nodes";
-    let is_strict = policy.is_strict();
+    let searches_first = policy.searches_first();
     let Some(volume) = volume else {
-        return is_strict.then(|| SEARCHING.into());
+        return searches_first.then(|| SEARCHING.into());
     };
     let (name, home) = (&volume.name, &volume.hostname);
     if let Some(reason) = recheck::obstacle(draft, volume) {
@@ -363,7 +412,7 @@ fn obstacle(
     }
     if let Some(own) = volume.own_copy(&task.service_annotations.name) {
         let own = hostname(draft, own);
-        return is_strict.then(|| format!(
+        return policy.requires_home().then(|| format!(
             "is on {home}, and this service has its own copy on {own}: choose one with `volume adopt {name} NODE`"
         ));
     }
@@ -389,8 +438,8 @@ fn obstacle(
         || copies.len() == 1
         || !search::is_complete(draft, volume);
     if is_open {
-        (is_strict || volume.is_lost() || !volume.node.is_empty()).then(|| SEARCHING.into())
-    } else if !is_strict {
+        (searches_first || volume.is_lost() || !volume.node.is_empty()).then(|| SEARCHING.into())
+    } else if !policy.requires_home() && !is_held {
         None
     } else if volume.is_lost() {
         Some(format!(
@@ -416,9 +465,21 @@ pub(super) fn is_displaced(task: &Task, volume: &Volume) -> bool {
     task.meta.older_spec.unwrap_or_default().0 < volume.adopted_at
 }
 
-/// Whether the task's data moves away from the node, or would if it could. The volume of an image
-/// ends with its task, so that stays under `keep` too.
-pub(super) fn stays(draft: &Draft<'_>, task: &Task, node: &NodeId) -> bool {
+/// Whether a task runs on although its node is drained, or no longer meets its constraints.
+pub(super) fn stays(draft: &Draft<'_>, task: &Task) -> bool {
+    let mut mounts = followed(draft, task).into_iter();
+    let awaits_move = mounts.any(|(mount, _)| {
+        let here = draft
+            .volume(&mount.name)
+            .filter(|volume| volume.node == task.node);
+        here.is_some_and(|volume| auto::awaits_move(draft, task, volume))
+    });
+    (awaits_move && is_up(draft, &task.node)) || starts_despite_drain(draft, task, &task.node)
+}
+
+/// Whether the task's data moves away from the node, or under a label would if it could. The volume
+/// of an image ends with its task, so that stays under `keep` too.
+fn starts_despite_drain(draft: &Draft<'_>, task: &Task, node: &NodeId) -> bool {
     let followed = followed(draft, task);
     let here = followed.iter().filter_map(|(mount, policy)| {
         let volume = draft.volume(&mount.name).filter(|it| it.node == *node)?;

@@ -16,6 +16,7 @@ use super::{hostname, raise_epoch, with_new_home};
 pub(crate) fn begin_recheck(draft: &Draft<'_>, volume: &mut Volume) {
     let earlier = volume.recheck.take().filter(|it| !it.is_decided);
     volume.moving = None;
+    volume.watch = None;
     volume.recheck = (volume.data != VolumeData::Shared).then(|| Recheck {
         epoch: earlier.map_or(volume.epoch, |it| it.epoch),
         nodes: draft.nodes().map(|node| node.id.clone()).collect(),

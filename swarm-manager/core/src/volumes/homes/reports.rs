@@ -34,6 +34,12 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
         return;
     } else if report.fact == VolumeFact::Deleted {
         (volume.old_copies).retain(|copy| copy.node != *node || !(copy.is_due || copy.is_replaced));
+    } else if report.fact == VolumeFact::Diverged {
+        let mut copies = volume.old_copies.iter_mut();
+        let own = copies.find(|copy| copy.node == *node);
+        if own.and_then(|copy| copy.fingerprint.take()).is_some() {
+            volume.set_aside_on = hostname(draft, node);
+        }
     } else if let Some(moving) = &mut volume.moving {
         of_move(moving, is_home, node, &report.fact, &hostname(draft, node));
     } else if volume.node.is_empty() {
@@ -79,7 +85,7 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
             );
             (VolumeData::Missing, Some(text))
         }
-        VolumeFact::Absent if holds_data && volume.policy().is_strict() => {
+        VolumeFact::Absent if holds_data && volume.waits_for_home() => {
             let text = format!(
                 "is missing on {home}: bring its disk back, or use `volume adopt {name} NODE`, with --empty to begin without the data"
             );
@@ -95,6 +101,8 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
         | VolumeFact::Rechecked { .. }
         | VolumeFact::Standby(_)
         | VolumeFact::CycleEnded { .. }
+        | VolumeFact::Watched(_)
+        | VolumeFact::Diverged
         | VolumeFact::Deleted => return true,
     };
     if message.is_some() || volume.data == VolumeData::Missing {
@@ -116,14 +124,14 @@ fn begin_anew(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool
         volume.lost_on.clone_from(&volume.hostname);
         volume.message = format!("its data has vanished on {}", volume.hostname);
     }
-    if !volume.policy().is_strict() && volume.data != VolumeData::Shared {
+    if !volume.policy().requires_home() && volume.data != VolumeData::Shared {
         volume.data = VolumeData::Expected;
     }
     live_tasks(draft, &volume.node, &volume.name)
         .next()
         .is_some()
         || (is_used && !volume.lost_on.is_empty())
-        || (!volume.policy().is_strict() && !volume.other_copies.is_empty())
+        || (!volume.policy().requires_home() && !volume.other_copies.is_empty())
 }
 
 fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &VolumeFact, host: &str) {
@@ -168,6 +176,8 @@ fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &Volum
         | VolumeFact::Rechecked { .. }
         | VolumeFact::Standby(_)
         | VolumeFact::CycleEnded { .. }
+        | VolumeFact::Watched(_)
+        | VolumeFact::Diverged
         | VolumeFact::Deleted => {}
     }
 }

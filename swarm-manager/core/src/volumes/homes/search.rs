@@ -1,5 +1,5 @@
 //! The search for a volume without a home: every node replies whether it has a copy. A volume is
-//! searched for before its first task under a strict policy, and when its home has left the swarm,
+//! searched for before its first task under `keep` and `move`, and when its home has left the swarm,
 //! because the same machine may return as another node.
 
 use alloc::{string::String, vec::Vec};
@@ -21,13 +21,13 @@ pub(super) fn copies<'v>(draft: &Draft<'_>, volume: &'v Volume) -> Vec<&'v NodeI
     nodes.filter(|id| draft.node(id).is_some()).collect()
 }
 
-/// Whether all nodes have replied that can. Only a strict policy waits for the workers of a
+/// Whether all nodes have replied that can. Only `keep` and `move` wait for the workers of a
 /// restored swarm.
 pub(super) fn is_complete(draft: &Draft<'_>, volume: &Volume) -> bool {
-    let is_strict = volume.policy().is_strict();
+    let searches_first = volume.policy().searches_first();
     draft.nodes().all(|node| {
         node.status.state == NodeState::Down
-            || (node.is_awaited() && !is_strict)
+            || (node.is_awaited() && !searches_first)
             || (volume.search)
                 .binary_search_by(|reply| reply.node.cmp(&node.id))
                 .is_ok()
@@ -116,7 +116,7 @@ fn next(draft: &Draft<'_>, mut volume: Volume) -> Option<Volume> {
         return Some(volume);
     }
     let is_needed =
-        volume.is_lost() && (volume.policy().is_strict() || !is_complete(draft, &volume));
+        volume.is_lost() && (volume.policy().outlives_services() || !is_complete(draft, &volume));
     (is_used || is_needed || (volume.awaits_restore && volume.snapshot().is_some()))
         .then_some(volume)
 }

@@ -9,21 +9,22 @@ use alloc::{
 
 use swarm_model::{
     id::{Random, ServiceId, VolumeId},
-    labels::node_wait,
     limits,
     store::Draft,
     time::Timestamp,
     types::{
-        Node, ReplicaCopy, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy, VolumeUser,
+        Node, ProgramKind, ReplicaCopy, Service, ServiceMode, Task, TaskState, Volume,
+        VolumePolicy, VolumeUser,
     },
     volumes::{
-        MAX_TRACKED_REPLICAS, Mounted, local_data, mounted, policy_for, policy_of, prototype,
-        replaced_by, user_of,
+        MAX_TRACKED_REPLICAS, Mounted, kind_of_task, mounted, policy_for, prototype, replaced_by,
+        user_of,
     },
 };
 
 use super::{
     failover, is_up,
+    local_data::remember_slot_nodes,
     placement::is_displaced,
     raise_epoch, search, with_new_home,
     writers::{holder, is_stopping, seat},
@@ -80,7 +81,7 @@ fn put_all(draft: &mut Draft<'_>, volumes: Vec<Volume>) {
 fn review_records(draft: &mut Draft<'_>, id: &ServiceId, uses: &BTreeSet<String>) {
     let name = draft.service(id).map(|it| &it.spec.annotations.name);
     let has_left = |volume: &Volume, user: &VolumeUser| {
-        user.is_active
+        (user.is_active || user.is_deployed)
             && name.map_or_else(
                 || draft.service_by_name(&user.service).is_none(),
                 |name| user.service == *name && !uses.contains(&volume.name),
@@ -92,6 +93,7 @@ fn review_records(draft: &mut Draft<'_>, id: &ServiceId, uses: &BTreeSet<String>
             let mut volume = stored.clone();
             for user in volume.users.iter_mut().filter(|it| has_left(stored, it)) {
                 user.is_active = false;
+                user.is_deployed = false;
             }
             failover::review_other_copies(draft, &mut volume);
             reviewed.push(volume);
@@ -154,7 +156,7 @@ impl Use<'_> {
                 .map(|it| it.meta.created_at)
                 .max()
                 .unwrap_or_default();
-            if policy.is_strict() && search::is_older(&volume, since) {
+            if policy.searches_first() && search::is_older(&volume, since) {
                 volume.search.clear();
                 raise_epoch(&mut volume, draft.now().max(since));
             }
@@ -169,12 +171,12 @@ impl Use<'_> {
                 && is_up(draft, &it.node)
         });
         if let Some(first) = running.next()
-            && (!policy.is_strict() || running.all(|it| it.node == first.node))
+            && (!policy.searches_first() || running.all(|it| it.node == first.node))
         {
             return Some(with_new_home(draft, volume, &first.node, rng));
         }
         let is_idle = service.spec.mode == ServiceMode::Replicated { replicas: 0 } || self.has_run;
-        (policy.is_strict() || is_idle).then(|| {
+        (policy.searches_first() || is_idle).then(|| {
             volume.id = VolumeId::random(rng);
             raise_epoch(&mut volume, draft.now());
             volume
@@ -187,6 +189,9 @@ impl Use<'_> {
         let (mut user, mode) = (volume.users[index].clone(), service.spec.mode);
         let is_idle_job = mode.is_job() && service.cron.is_none() && self.tasks.is_empty();
         user.is_active = follows(None) && mode.concurrent_tasks() > Some(0) && !is_idle_job;
+        if user.program.is_some() && user.program_kind.is_other() {
+            user.program_kind = self.reported_kind();
+        }
         if user.is_active && self.mount.is_writable && !self.mount.is_per_slot {
             self.note_slots(&volume, &mut user, mode);
         }
@@ -207,6 +212,17 @@ impl Use<'_> {
             }
         }
         volume
+    }
+
+    /// The kind of the program, by the nodes of the tasks that run the same command as the sample.
+    fn reported_kind(&self) -> ProgramKind {
+        let wanted = &self.sample.spec.container;
+        let same = self.tasks.iter().filter(|task| {
+            let own = &task.spec.container;
+            (&own.image, &own.command, &own.args) == (&wanted.image, &wanted.command, &wanted.args)
+        });
+        let mut kinds = same.map(|task| kind_of_task(task));
+        kinds.find(|kind| !kind.is_other()).unwrap_or_default()
     }
 
     /// Chooses the slot that follows the volume, and notes where the others write.
@@ -261,6 +277,7 @@ pub(super) fn add_user(
         volume,
         mount,
     );
+    user.is_deployed = true;
     if let Some(index) = volume
         .users
         .iter()
@@ -287,47 +304,13 @@ pub(super) fn add_user(
     }
     let has_room = volume.users.len() < REMEMBERED_USERS;
     volume.users.retain(|it| {
-        let may_return = has_room && [it.policy, user.policy] == [VolumePolicy::Prefer; 2];
-        it.policy > user.policy.max(VolumePolicy::Prefer) || may_return || !is_removed(it)
+        let is_default = |policy| matches!(policy, VolumePolicy::Prefer | VolumePolicy::Auto);
+        let may_return = has_room
+            && is_default(it.policy)
+            && is_default(user.policy)
+            && it.policy <= user.policy;
+        it.policy > user.policy.max(VolumePolicy::Auto) || may_return || !is_removed(it)
     });
     volume.users.push(user);
     volume.users.len() - 1
-}
-
-/// Stores where each slot of a service with [`node_wait::WAIT`], or with data that holds its tasks,
-/// has last run. The history of tasks is too short for that.
-fn remember_slot_nodes(draft: &mut Draft<'_>, id: &ServiceId) {
-    let Some(service) = draft.service(id) else {
-        return;
-    };
-    let mut nodes = BTreeMap::new();
-    let is_held = local_data(&service.serving_spec().task.container)
-        .next()
-        .is_some()
-        && policy_of(draft, service).is_strict();
-    let waits = is_held
-        || service
-            .spec
-            .annotations
-            .labels
-            .get(node_wait::WAIT)
-            .is_some_and(|it| !it.trim().is_empty());
-    if waits && !service.spec.mode.is_per_node() {
-        nodes = service.slot_nodes.clone();
-        let ran = draft.tasks_of_service(id);
-        let mut ran: Vec<&Task> = ran.filter(|task| task.started.is_some()).collect();
-        ran.sort_by_key(|task| task.meta.age());
-        // The reaper takes the tasks of a removed slot in any order.
-        let kept = ran
-            .iter()
-            .filter(|it| it.desired_state != TaskState::Remove);
-        nodes.extend(kept.map(|task| (task.slot, task.node.clone())));
-    }
-    if nodes != service.slot_nodes && !draft.is_full() {
-        let service = Service {
-            slot_nodes: nodes,
-            ..service.clone()
-        };
-        draft.put_service(service);
-    }
 }

@@ -7,9 +7,13 @@ use swarm_model::{
     id::NodeId,
     labels::volume::{WRITERS, has_many_writers},
     store::Draft,
-    types::{Condition, ConditionKind, Task, Volume, VolumeAccess, VolumeUser},
-    volumes::{Mounted, live_tasks, mounted, policy_for},
+    types::{
+        Condition, ConditionKind, ProgramKind, Task, Volume, VolumeAccess, VolumePolicy, VolumeUser,
+    },
+    volumes::{Mounted, is_stateless, kind_of_task, live_tasks, mounted, policy_for, policy_of},
 };
+
+use super::{auto, local_data::is_single};
 
 /// The tasks on a node that write to a volume and have not ended.
 pub(super) fn writers_on<'d>(
@@ -127,7 +131,11 @@ pub(super) fn wait(
         Condition::new(ConditionKind::VolumeHasWriter, text)
     };
     if let Some(other) = holder(draft, volume, user) {
-        return user.waits_for(other, policy).then(|| one_writer(other));
+        // Databases that constraints keep apart are members of a cluster, each with its own copy.
+        let is_member = policy == VolumePolicy::Auto
+            && !(user.is_sole_writer || other.is_sole_writer)
+            && auto::is_kept_apart(draft, task, volume);
+        return (user.waits_for(other, policy) && !is_member).then(|| one_writer(other));
     }
     let is_first = |it: &Task| it.slot != task.slot && Some(it.slot) == user.slot;
     if user.program.is_some() && user.waits_for(user, policy) && wanted(draft, user).any(is_first) {
@@ -160,9 +168,21 @@ pub(super) fn wait(
 
 /// Whether the task must have ended before the next one of its slot starts.
 pub(crate) fn is_exclusive(draft: &Draft<'_>, task: &Task) -> bool {
-    draft.service(&task.service).is_some_and(|service| {
-        let follows = |it: &Mounted| policy_for(draft, service, it, None).is_some();
-        has_many_writers(&service.spec.annotations.labels) != Some(true)
-            && mounted(task).iter().any(|it| it.is_writable && follows(it))
-    })
+    let Some(service) = draft.service(&task.service) else {
+        return false;
+    };
+    if has_many_writers(&service.spec.annotations.labels) == Some(true) {
+        return false;
+    }
+
+    let follows = |mount: &Mounted| policy_for(draft, service, mount, None).is_some();
+    let has_home = mounted(task)
+        .iter()
+        .any(|mount| mount.is_writable && follows(mount));
+    let excludes_anywhere = match policy_of(draft, service) {
+        VolumePolicy::Keep | VolumePolicy::Move => !service.spec.mode.is_per_node(),
+        VolumePolicy::Auto => is_single(draft, task) && kind_of_task(task) == ProgramKind::Database,
+        VolumePolicy::Cache | VolumePolicy::Prefer => false,
+    };
+    has_home || (excludes_anywhere && !is_stateless(&task.spec.container))
 }

@@ -9,15 +9,14 @@ use alloc::{
 use core::time::Duration;
 
 use swarm_model::{
-    constraint::Constraint,
     id::NodeId,
     labels,
     store::Draft,
     types::{
-        Availability, Labels, Node, NodeState, Service, Task, TaskState, Volume, VolumeData,
+        Availability, Labels, Node, NodeState, Protection, Service, Task, Volume, VolumeData,
         VolumeMove,
     },
-    volumes::{followed, mounted, prototype},
+    volumes::{followed, follows_at_rest, mounted, prototype},
 };
 
 use super::Scheduler;
@@ -56,7 +55,7 @@ pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> Vec<Task> {
 }
 
 /// Whether the task uses the home's copy of a volume.
-fn mounts(task: &Task, volume: &Volume) -> bool {
+pub(super) fn mounts(task: &Task, volume: &Volume) -> bool {
     volume.own_copy(&task.service_annotations.name).is_none()
         && mounted(task).iter().any(|mount| mount.name == volume.name)
 }
@@ -71,32 +70,6 @@ fn destination(draft: &Draft<'_>, slot: &Task) -> Option<NodeId> {
     let mut tasks = draft.tasks_of_service(&slot.service);
     let is_placed = tasks.any(|it| it.slot == slot.slot && it.is_wanted() && !it.node.is_empty());
     (!is_placed).then(|| volume.node.clone())
-}
-
-/// Whether the volume's home is drained, or does not meet the constraints of one of its services. A
-/// service that has had no task there waits rather than stop the tasks of others.
-pub(super) fn must_leave(draft: &Draft<'_>, volume: &Volume) -> bool {
-    let Some(home) = draft.node(&volume.node) else {
-        return false;
-    };
-    let misfits = |service: &&Service| {
-        let constraints = Constraint::parse_all(&service.serving_spec().task.placement.constraints);
-        !constraints.iter().all(|it| it.matches(home))
-            && (slots(draft, service).iter()).any(|task| mounts(task, volume))
-    };
-    let users = volume.users.iter();
-    let services = users.filter_map(|user| draft.service_by_name(&user.service));
-    let (leaving, others): (Vec<&Service>, Vec<&Service>) = services.partition(misfits);
-    let has_task = |services: &[&Service], is_wanted: &dyn Fn(&Task) -> bool| {
-        let mut tasks = services
-            .iter()
-            .flat_map(|it| draft.tasks_of_service(&it.id));
-        tasks.any(|it| is_wanted(it) && mounts(it, volume))
-    };
-    let is_live = |it: &Task| it.is_wanted() && it.status.state != TaskState::Complete;
-    home.spec.availability == Availability::Drain
-        || has_task(&leaving, &|it| it.node == home.id)
-        || (!leaving.is_empty() && !has_task(&others, &is_live))
 }
 
 impl Group {
@@ -135,6 +108,9 @@ impl Group {
                 check_volume(volume)?;
             }
             for task in others.extract_if(.., |task| mounts(task, volume)) {
+                if is_left_behind(draft, &task, volume) {
+                    continue;
+                }
                 if is_move {
                     check_user(draft, &task, volume)?;
                 }
@@ -151,11 +127,17 @@ impl Group {
         })
     }
 
-    /// The lowest limit among its services.
-    pub(super) fn max_downtime(&self, draft: &Draft<'_>) -> Duration {
-        let labels = self.tasks.iter().map(|it| &it.service_annotations.labels);
-        let limits = labels.map(|it| labels::volume::max_downtime(it, draft.cluster()));
-        limits.min().unwrap_or(labels::volume::DEFAULT_MAX_DOWNTIME)
+    /// The lowest limit among its services. A move under `auto` has none without a label, because its
+    /// tasks must stop in any case.
+    pub(super) fn max_downtime(&self, draft: &Draft<'_>) -> Option<Duration> {
+        let is_unprompted = self.volumes.iter().all(Volume::moves_unprompted);
+        let default = (!is_unprompted).then_some(labels::volume::DEFAULT_MAX_DOWNTIME);
+
+        let limits = self.tasks.iter().filter_map(|task| {
+            let labels = &task.service_annotations.labels;
+            labels::volume::max_downtime(labels, draft.cluster()).or(default)
+        });
+        limits.min().or(default)
     }
 
     /// The lowest limit among its services that have one of their own, or else the swarm's.
@@ -257,6 +239,7 @@ impl Group {
             raise_epoch(&mut volume, draft.now());
             volume.message.clear();
             volume.retry.is_cancelled = false;
+            volume.retry.is_blocked = false;
             volume.moving = Some(VolumeMove {
                 target: target.clone(),
                 is_automatic,
@@ -271,6 +254,26 @@ impl Group {
         let home = draft.node(&self.home);
         home.is_some_and(|node| node.status.state != NodeState::Down)
     }
+}
+
+/// Whether a volume under `auto` goes without this task, which spreads as in Docker. A drain stops
+/// the task of a global service, and nothing else would let the move begin its last pass.
+fn is_left_behind(draft: &Draft<'_>, task: &Task, volume: &Volume) -> bool {
+    let Some(service) = draft.service(&task.service) else {
+        return false;
+    };
+    if volume.protection() == Protection::Absent {
+        return false;
+    }
+    if service.spec.mode.is_per_node() {
+        let home = draft.node(&volume.node);
+        return home.is_some_and(|home| home.spec.availability == Availability::Drain);
+    }
+
+    let mut mounts = mounted(task)
+        .into_iter()
+        .filter(|mount| mount.name == volume.name);
+    !mounts.any(|mount| follows_at_rest(draft, service, &mount, Some(task.slot)))
 }
 
 fn check_volume(volume: &Volume) -> Result<(), String> {

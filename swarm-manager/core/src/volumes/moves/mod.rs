@@ -6,9 +6,10 @@
 //!     └───────────┴──────────┴───────────┴─────────┴────► abort: the source is, with a new epoch
 //! ```
 //!
-//! `group` finds what has to move together and where it fits, `phases` advances a group, and
+//! `causes` says when a volume must leave its home. `group` finds what has to move together and where it fits, `phases` advances a group, and
 //! `old_copies` ends the copies that moves leave. `scheduler` has the questions to the scheduler.
 
+mod causes;
 mod group;
 mod old_copies;
 mod phases;
@@ -24,7 +25,7 @@ use alloc::{
 };
 
 use swarm_model::{
-    id::NodeId,
+    id::{NodeId, ServiceId},
     store::Draft,
     time::Timestamp,
     types::{MoveRetry, NodeState, Volume, VolumeData, VolumePolicy},
@@ -41,9 +42,14 @@ pub(crate) fn moving_from(draft: &Draft<'_>, home: &NodeId) -> Vec<Volume> {
     moving.cloned().collect()
 }
 
-/// Advances the moves, and begins those that drains and constraints need. Returns when to call it
-/// again even if nothing happens.
-pub(crate) fn drive(draft: &mut Draft<'_>, scheduler: &dyn Scheduler) -> Option<Timestamp> {
+/// Advances the moves, and begins those that drains, constraints and a lack of room need. `unplaced`
+/// are the services with pending tasks. Returns when to call it again even if nothing happens.
+pub(crate) fn drive(
+    draft: &mut Draft<'_>,
+    scheduler: &dyn Scheduler,
+    unplaced: impl Iterator<Item = ServiceId>,
+) -> Option<Timestamp> {
+    let crowded = causes::crowded_volumes(draft, scheduler, unplaced);
     let mut groups: BTreeMap<NodeId, Vec<Volume>> = BTreeMap::new();
     for volume in draft.volumes().filter(|volume| volume.moving.is_some()) {
         let group = groups.entry(volume.node.clone()).or_default();
@@ -52,16 +58,18 @@ pub(crate) fn drive(draft: &mut Draft<'_>, scheduler: &dyn Scheduler) -> Option<
     let mut busy: BTreeSet<NodeId> = groups.keys().cloned().collect();
     let mut wakes = Vec::new();
     for group in groups.into_values() {
-        wakes.extend(phases::advance(draft, scheduler, group));
+        wakes.extend(phases::advance(draft, scheduler, group, &crowded));
     }
     let idle = draft.volumes().filter(|volume| {
-        volume.policy() == VolumePolicy::Move
+        (volume.moves_with_tasks() || volume.retry.is_blocked)
             && volume.data == VolumeData::Present
             && !busy.contains(&volume.node)
     });
     let idle: Vec<String> = idle.map(|volume| volume.name.clone()).collect();
     for name in idle {
-        wakes.extend(begin_if_needed(draft, scheduler, &name, &mut busy));
+        wakes.extend(begin_if_needed(
+            draft, scheduler, &name, &crowded, &mut busy,
+        ));
     }
     wakes.extend(old_copies::expire(draft));
     wakes.into_iter().min()
@@ -72,6 +80,7 @@ fn begin_if_needed(
     draft: &mut Draft<'_>,
     scheduler: &dyn Scheduler,
     name: &str,
+    crowded: &BTreeSet<String>,
     busy: &mut BTreeSet<NodeId>,
 ) -> Option<Timestamp> {
     let volume = draft.volume(name).filter(|it| !busy.contains(&it.node))?;
@@ -79,7 +88,7 @@ fn begin_if_needed(
     if home.status.state != NodeState::Ready || draft.is_full() {
         return None;
     }
-    if !group::must_leave(draft, volume) {
+    if !volume.moves_with_tasks() || !causes::must_leave(draft, volume, crowded) {
         if volume.retry != MoveRetry::default() {
             let mut volume = volume.clone();
             // No move has begun, and the obstacle does not matter any more.
@@ -103,6 +112,7 @@ fn begin_if_needed(
         Err(reason) => {
             volume.message = format!("cannot move: {reason}");
             volume.retry.failures = volume.retry.failures.max(1);
+            volume.retry.is_blocked = true;
             draft.put_volume(volume);
         }
     }

@@ -1,6 +1,6 @@
 //! The phases of a move, its commit and its abort.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
@@ -13,10 +13,7 @@ use swarm_model::{
     volumes::live_tasks,
 };
 
-use super::{
-    Scheduler,
-    group::{Group, must_leave},
-};
+use super::{Scheduler, causes::must_leave, group::Group};
 use crate::volumes::homes::{hostname, raise_epoch};
 
 /// The pause after the first abort. Each further one makes it four times as long.
@@ -43,9 +40,10 @@ pub(super) fn advance(
     draft: &mut Draft<'_>,
     scheduler: &dyn Scheduler,
     mut volumes: Vec<Volume>,
+    crowded: &BTreeSet<String>,
 ) -> Option<Timestamp> {
     let moving = volumes.first()?.moving.clone()?;
-    let (phase, deadline) = match next(draft, scheduler, &volumes, &moving) {
+    let (phase, deadline) = match next(draft, scheduler, &volumes, &moving, crowded) {
         Ok(Next::Wait) => return moving.deadline,
         Ok(Next::Commit) => {
             commit(draft, volumes, &moving);
@@ -79,6 +77,7 @@ fn next(
     scheduler: &dyn Scheduler,
     volumes: &[Volume],
     moving: &VolumeMove,
+    crowded: &BTreeSet<String>,
 ) -> Result<Next, Abort> {
     let parts = || volumes.iter().filter_map(|it| it.moving.as_ref());
     let is_done = match moving.phase {
@@ -88,6 +87,15 @@ fn next(
         }
     };
     check_progress(draft, volumes, moving, is_done)?;
+    let is_needless = moving.is_automatic
+        && moving.phase < MovePhase::Stopping
+        && !volumes
+            .iter()
+            .any(|volume| must_leave(draft, volume, crowded));
+    if is_needless {
+        return Err(Abort::Needless);
+    }
+
     let target = draft.node(&moving.target);
     let target = target.filter(|node| is_done && node.status.state == NodeState::Ready);
     let (Some(target), Some(first)) = (target, volumes.first()) else {
@@ -108,7 +116,9 @@ fn next(
         MovePhase::Checking => Next::Phase(MovePhase::Copying, None),
         MovePhase::Copying => {
             let estimate = parts().fold(Duration::ZERO, |sum, it| sum.saturating_add(it.estimate));
-            if estimate > limit && has_live_tasks(draft, volumes) {
+            if let Some(limit) = limit.filter(|limit| estimate > *limit)
+                && has_live_tasks(draft, volumes)
+            {
                 return Err(Abort::Downtime(format!(
                     "the last pass would take {estimate:.1?}, and {MAX_DOWNTIME} allows {limit:?}"
                 )));
@@ -116,8 +126,8 @@ fn next(
             Next::Phase(MovePhase::Stopping, None)
         }
         MovePhase::Stopping => {
-            let deadline = moving.has_stopped_tasks.then(|| draft.now() + limit);
-            Next::Phase(MovePhase::Sealing, deadline)
+            let limit = limit.filter(|_| moving.has_stopped_tasks);
+            Next::Phase(MovePhase::Sealing, limit.map(|limit| draft.now() + limit))
         }
         MovePhase::Sealing => Next::Phase(MovePhase::Final, None),
         MovePhase::Final => Next::Commit,
@@ -157,12 +167,6 @@ fn check_progress(
         let text = format!("the last pass took longer than {MAX_DOWNTIME} allows");
         return Err(Abort::Downtime(text));
     }
-    let is_needless = moving.is_automatic
-        && moving.phase < MovePhase::Stopping
-        && !volumes.iter().any(|volume| must_leave(draft, volume));
-    if is_needless {
-        return Err(Abort::Needless);
-    }
     Ok(())
 }
 
@@ -185,6 +189,7 @@ fn commit(draft: &mut Draft<'_>, volumes: Vec<Volume>, moving: &VolumeMove) {
         volume.data = VolumeData::Arriving;
         volume.arrived = volume.epoch;
         volume.moving = None;
+        volume.watch = None;
         volume.retry = MoveRetry::default();
         raise_epoch(&mut volume, draft.now());
         draft.put_volume(volume);
@@ -231,6 +236,7 @@ pub(crate) fn abort(draft: &mut Draft<'_>, volumes: Vec<Volume>, why: &Abort) {
             failures: failures.saturating_add(1),
             not_before: draft.now() + pause.min(MAX_PAUSE),
             is_cancelled: *why == Abort::Cancelled,
+            is_blocked: false,
             target: moving.target,
         };
         draft.put_volume(volume);

@@ -14,6 +14,10 @@ pub(crate) trait Scheduler {
     /// message.
     fn room_for(&self, draft: &Draft<'_>, tasks: &[Task], node: &Node) -> Result<(), &'static str>;
 
+    /// Whether a node could not take a task even after all that is stopping or being replaced there.
+    /// Its state, its availability and the constraints do not count.
+    fn lacks_room(&self, draft: &Draft<'_>, task: &Task, node: &Node) -> bool;
+
     /// The best of `nodes` for a task, if each node in `arriving` gets another task of its service
     /// first.
     fn best_node(

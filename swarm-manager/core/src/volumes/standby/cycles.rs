@@ -9,7 +9,7 @@ use swarm_model::{
     limits::is_forged_epoch,
     store::Draft,
     time::Timestamp,
-    types::{Availability, CycleFault, Node, NodeState, Standby, Volume, VolumeData},
+    types::{Availability, CycleFault, Node, NodeState, Standby, Volume, VolumeData, VolumePolicy},
 };
 
 use super::{edit, reports::end_cycle};
@@ -20,7 +20,7 @@ use crate::volumes::{
 
 /// The pauses after the first failures in a row. Further attempts also wait for the schedule,
 /// because each one may freeze the containers.
-const PAUSES: [Duration; 3] = [
+pub(super) const PAUSES: [Duration; 3] = [
     Duration::from_secs(5),
     Duration::from_secs(30),
     Duration::from_mins(3),
@@ -35,7 +35,7 @@ fn is_up(draft: &Draft<'_>, id: &NodeId) -> bool {
 }
 
 /// Whether the target is full, drained, down or removed. Its replacement waits for no schedule.
-fn must_leave(draft: &Draft<'_>, standby: &Standby) -> bool {
+pub(super) fn must_leave(draft: &Draft<'_>, standby: &Standby) -> bool {
     let is_drained = |it: &Node| it.spec.availability == Availability::Drain;
     standby.full_nodes.contains(&standby.node)
         || !is_up(draft, &standby.node)
@@ -108,7 +108,8 @@ pub(super) fn begin_if_due(
         .filter(|it| it.running().is_none())?;
     let due = due(volume, standby, schedule, now)?;
     let leaves = must_leave(draft, standby);
-    if due > now && !leaves && standby.obstacle.is_empty() && volume.policy().is_strict() {
+    if due > now && !leaves && standby.obstacle.is_empty() && volume.policy() >= VolumePolicy::Auto
+    {
         return Some(due);
     }
     let home = volume.node.clone();
@@ -118,7 +119,7 @@ pub(super) fn begin_if_due(
         Ok((group, target))
             if is_due(&target) && !busy.contains(&home) && !busy.contains(&target) =>
         {
-            begin(draft, &group, &target);
+            begin(draft, &group, &target, Cause::Label);
             busy.extend([home, target]);
             None
         }
@@ -142,7 +143,7 @@ fn plan(
     volume: &Volume,
     standby: &Standby,
 ) -> Result<(Group, NodeId), String> {
-    if !volume.policy().is_strict() {
+    if !volume.waits_for_home() && !volume.moves_with_tasks() {
         return Err(format!("it needs the label {POLICY}=keep or move"));
     }
     let group = Group::of_standby(draft, volume)?;
@@ -182,7 +183,16 @@ fn plan(
     Ok((group, target))
 }
 
-fn begin(draft: &mut Draft<'_>, group: &Group, target: &NodeId) {
+/// The reason for a cycle.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Label,
+    /// A small volume has changed. Its copy follows every change, and its node pulls no image.
+    Change,
+}
+
+pub(super) fn begin(draft: &mut Draft<'_>, group: &Group, target: &NodeId, cause: Cause) {
+    let is_automatic = cause == Cause::Change;
     let (now, max_freeze) = (draft.now(), group.max_freeze(draft));
     let names: Vec<String> = group.volumes.iter().map(|it| it.name.clone()).collect();
     let known = || group.volumes.iter().filter_map(|it| it.standby.as_ref());
@@ -194,11 +204,12 @@ fn begin(draft: &mut Draft<'_>, group: &Group, target: &NodeId) {
         .unwrap_or_default()
         .saturating_add(1)
         .max(epoch_at(now));
-    let is_forced = known().any(|it| it.is_forced && it.is_requested);
+    let is_forced = is_automatic || known().any(|it| it.is_forced && it.is_requested);
     let images: BTreeSet<_> = group
         .tasks
         .iter()
         .map(|it| &it.spec.container.image)
+        .filter(|_| !is_automatic)
         .collect();
     for name in &names {
         edit(draft, name, |it| {
@@ -206,6 +217,7 @@ fn begin(draft: &mut Draft<'_>, group: &Group, target: &NodeId) {
             (it.cycle, it.started, it.max_freeze) = (cycle, now, max_freeze);
             (it.is_requested, it.is_forced) = (false, is_forced);
             it.images = images.iter().copied().cloned().collect();
+            it.is_automatic = is_automatic;
             it.obstacle.clear();
         });
     }

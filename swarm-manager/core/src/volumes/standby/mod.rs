@@ -1,8 +1,11 @@
 //! Standby copies of volumes, as the leader drives them. It chooses the target and begins each
 //! cycle; the target runs it, and reports. `cycles` begins them, `reports` ends them, and this file
-//! keeps the records in step with the labels. The leader never promotes a copy.
+//! keeps the records in step with the labels. `automatic` copies small volumes without a label, and
+//! `promotion` lets those fail over. No other copy is promoted without the operator.
 
+mod automatic;
 mod cycles;
+mod promotion;
 mod reports;
 #[cfg(test)]
 mod tests;
@@ -19,6 +22,8 @@ use swarm_model::{
 };
 
 use crate::volumes::moves::Scheduler;
+pub(crate) use automatic::Retries;
+pub(crate) use promotion::promote_copies;
 pub(crate) use reports::take_report;
 
 /// The first service of a volume that has the label, and its schedule.
@@ -34,14 +39,19 @@ pub(crate) fn schedule(draft: &Draft<'_>, volume: &Volume) -> Option<(String, Sc
 }
 
 /// Returns when to call it again even if nothing happens.
-pub(crate) fn drive(draft: &mut Draft<'_>, scheduler: &dyn Scheduler) -> Option<Timestamp> {
+pub(crate) fn drive(
+    draft: &mut Draft<'_>,
+    scheduler: &dyn Scheduler,
+    retries: &mut Retries,
+) -> Option<Timestamp> {
+    retries.expire(draft.now());
     let (mut turns, mut busy) = (Vec::new(), BTreeSet::new());
     for volume in draft.volumes() {
         let (standby, label) = (volume.standby.as_ref(), schedule(draft, volume));
         if let Some(running) = standby.filter(|it| it.running().is_some()) {
             busy.extend([volume.node.clone(), running.node.clone()]);
         }
-        if standby.is_some() || label.is_some() {
+        if standby.is_some() || label.is_some() || volume.watch.is_some() {
             turns.push((standby.map(|it| it.started), volume.name.clone(), label));
         }
     }
@@ -53,10 +63,21 @@ pub(crate) fn drive(draft: &mut Draft<'_>, scheduler: &dyn Scheduler) -> Option<
             break;
         }
         cycles::supervise(draft, &name);
+        let standby = draft
+            .volume(&name)
+            .and_then(|volume| volume.standby.as_ref());
+        if label.is_none() && standby.is_none_or(|standby| standby.is_automatic) {
+            wakes.extend(automatic::drive(
+                draft, scheduler, &name, retries, &mut busy,
+            ));
+            continue;
+        }
+
         let (service, schedule) = label.unzip();
         edit(draft, &name, |it| {
             if let Some(service) = service {
                 it.service = service;
+                it.is_automatic = false;
             }
         });
         if let Some(schedule) = schedule {

@@ -18,6 +18,18 @@ const MAX_COPY_BYTES: usize = 64 * 1024;
 /// Applies a node's report, if it is about a standby.
 pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeReport) {
     let is_current = |it: &&Volume| it.id == report.id && it.epoch == report.epoch;
+    if let VolumeFact::Watched(watch) = report.fact {
+        let volume = draft.volume(&report.name).filter(is_current);
+        if let Some(volume) = volume.filter(|volume| volume.node == *node && volume.is_watched()) {
+            let watch = Some(watch);
+            draft.put_volume(Volume {
+                watch,
+                ..volume.clone()
+            });
+        }
+        return;
+    }
+
     let standby = draft
         .volume(&report.name)
         .filter(is_current)

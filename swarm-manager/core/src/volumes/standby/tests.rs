@@ -112,7 +112,7 @@ impl World {
 #[test]
 fn a_label_that_cannot_work_is_refused_or_says_why() {
     for (policy, schedule, reason) in [
-        ("", "@hourly", "needs the label swarm.volume.policy"),
+        ("none", "@hourly", "needs the label swarm.volume.policy"),
         ("keep", "true", "is not a schedule"),
         ("keep", "@every 10s", "at most once a minute"),
         ("keep", "0 0 30 2 *", "never"),

@@ -1,13 +1,9 @@
-//! Volumes without a policy.
+//! The homes of volumes, and the policy `none`.
 
 use swarm_agent_core::volumes::admit;
 use swarm_model::{
     labels::node_wait::WAIT,
-    store::{Object, Transaction},
-    types::{
-        BindMount, ManagerStatus, Role, TaskState, UpdateConfig, UpdateOrder, VolumeData,
-        VolumeDriver,
-    },
+    types::{BindMount, ManagerStatus, Role, UpdateConfig, UpdateOrder, VolumeData, VolumeDriver},
     volumes::service_warnings,
 };
 
@@ -38,7 +34,7 @@ fn a_task_returns_to_its_data_after_an_update_a_crash_no_replicas_and_a_removal(
 
 #[test]
 fn a_writer_outlasts_an_outage_of_less_than_five_minutes() {
-    let (mut world, db) = World::with(database("db", ""));
+    let (mut world, db) = World::under_none(database("db", ""));
     world.lose("n2");
     world.wait(240);
     world.cluster.register("n2");
@@ -65,7 +61,7 @@ fn a_replacement_waits_for_the_room_that_its_predecessor_has() {
 
 #[test]
 fn a_failover_says_where_the_data_is_and_the_stale_copy_attracts_nothing() {
-    let (mut world, db) = World::with(database("db", ""));
+    let (mut world, db) = World::under_none(database("db", ""));
     world.lose("n2");
     world.wait(300);
     assert_eq!(world.places(&db), ["n1"]);
@@ -262,7 +258,7 @@ fn a_client_is_warned_of_two_writers_and_of_a_home_that_cannot_take_the_task() {
     });
     let expected = [
         "updates are stop-first, so that the old and the new task never write to volume data at once; for logs or a cache, swarm.volume.policy=cache allows start-first",
-        "volume data is on n2, which does not meet the constraints: a new task starts without that data",
+        "volume data is on n2, which does not meet the constraints: the data moves to another node",
     ];
     assert_eq!(warnings(&spec), expected);
 }

@@ -1,5 +1,7 @@
 //! A cluster whose nodes have disks.
 
+mod auto;
+mod failover;
 mod homes;
 mod sharing;
 mod strict;
@@ -17,10 +19,11 @@ use swarm_model::{
     error::ControlError,
     id::{NodeId, ServiceId},
     labels::volume::{POLICY, WRITERS},
-    requests::VolumeChange,
+    requests::{Problem, VolumeChange},
+    store::{Object, Transaction},
     types::{
-        Availability, Labels, Mount, MountKind, MovePhase, ServiceMode, ServiceSpec, Task, Volume,
-        VolumeMount,
+        Availability, Labels, Mount, MountKind, MovePhase, ServiceMode, ServiceSpec, Task,
+        TaskState, Volume, VolumeMount,
     },
     volumes::{VolumeFact, VolumeReport, mounted},
 };
@@ -51,6 +54,13 @@ pub(crate) fn database(name: &str, policy: &str) -> ServiceSpec {
     if !policy.is_empty() {
         spec.annotations.labels.insert(POLICY.into(), policy.into());
     }
+    spec
+}
+
+/// A service without a label that runs this program with the volume `data`.
+pub(crate) fn program(name: &str, program: &str) -> ServiceSpec {
+    let mut spec = database(name, "");
+    spec.task.container.args = [program.into()].into();
     spec
 }
 
@@ -89,8 +99,30 @@ impl World {
     }
 
     /// A service that runs on n2, which has more tasks than the other nodes.
-    pub(crate) fn with(mut spec: ServiceSpec) -> (Self, ServiceId) {
+    pub(crate) fn with(spec: ServiceSpec) -> (Self, ServiceId) {
+        Self::new().deploy_on_busiest(spec)
+    }
+
+    /// The same in a swarm whose default policy is `none`.
+    pub(crate) fn under_none(spec: ServiceSpec) -> (Self, ServiceId) {
         let mut world = Self::new();
+        world.set_default_policy("none");
+        world.deploy_on_busiest(spec)
+    }
+
+    pub(crate) fn set_default_policy(&mut self, policy: &str) {
+        let mut cluster = self.cluster.store.cluster().unwrap().clone();
+        let labels = &mut cluster.spec.annotations.labels;
+        labels.insert(POLICY.into(), policy.into());
+
+        let version = cluster.meta.version;
+        let change = Transaction::new(self.cluster.now).put(Object::Cluster(cluster), version);
+        self.cluster.commit(change);
+        self.run();
+    }
+
+    fn deploy_on_busiest(self, mut spec: ServiceSpec) -> (Self, ServiceId) {
+        let mut world = self;
         let mut load = service_spec("load", 3);
         constrain(&mut load, "n2");
         world.create(load);
@@ -228,12 +260,38 @@ impl World {
                     disk.copy.get_or_insert_default().stamp = Some(stamp);
                     disk.incoming = None;
                 }
-                NodeStep::SetAside | NodeStep::SetAsideUnused | NodeStep::Delete => {
+                NodeStep::SetAside
+                | NodeStep::SetAsideUnused
+                | NodeStep::Compare(_)
+                | NodeStep::Delete => {
                     disk.copy = None;
                 }
                 NodeStep::SetAsideIncoming | NodeStep::DeleteIncoming => disk.incoming = None,
             }
         }
+    }
+
+    pub(crate) fn crash(&mut self, service: &ServiceId) {
+        let task = self.cluster.running(service)[0].id.clone();
+        self.cluster.report(&task, TaskState::Failed, "killed");
+        self.wait(10);
+    }
+
+    pub(crate) fn remove_node(&mut self, node: &str) {
+        let Cluster { store, now, .. } = &self.cluster;
+        let removal = control::remove_node(store, &id(node), false, *now);
+        self.cluster.commit(removal.unwrap());
+        self.run();
+    }
+
+    /// The problem that `status` lists for a volume.
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        let Cluster { store, now, .. } = &self.cluster;
+        let found = control::findings(store, &control::Observations::default(), *now);
+        found
+            .problems
+            .into_iter()
+            .find(|problem| problem.object == "volume")
     }
 
     pub(crate) fn disk(&mut self, node: &str) -> &mut OnDisk {

@@ -3,8 +3,7 @@
 use swarm_agent_core::volumes::{Writer, must_wait};
 use swarm_model::{
     labels::node_wait::WAIT,
-    store::{Object, Transaction},
-    types::{TaskState, UpdateConfig, UpdateOrder, VolumeUser},
+    types::{UpdateConfig, UpdateOrder, VolumeUser},
     volumes::{copies_warning, service_warnings},
 };
 
@@ -108,7 +107,7 @@ fn an_adoption_draws_no_second_instance_to_the_chosen_copy() {
 #[test]
 fn services_that_share_a_volume_fail_over_and_return_together() {
     for is_drain in [false, true] {
-        let (mut world, db) = World::with(database("db", ""));
+        let (mut world, db) = World::under_none(database("db", ""));
         let mut reader = sidecar("reader");
         reader.task.container.mounts[0].read_only = true;
         let all = [world.create(reader), world.create(sidecar("worker")), db];
@@ -130,7 +129,7 @@ fn services_that_share_a_volume_fail_over_and_return_together() {
 
 #[test]
 fn no_sidecar_or_job_takes_the_home_from_a_database_that_waits_for_it() {
-    let (mut world, db) = World::with(labelled(database("db", ""), WAIT, "always"));
+    let (mut world, db) = World::under_none(labelled(database("db", ""), WAIT, "always"));
     let other = world.create(sidecar("other"));
     world.lose("n2");
     world.wait(310);
@@ -323,7 +322,7 @@ fn the_policy_of_another_service_parts_no_task_from_its_data() {
         world
             .errors(&db)
             .concat()
-            .contains("volume files is on n3, and volume data on n2")
+            .contains("volume data is on n2, and volume files on n3")
     );
     world.change(&VolumeChange::Move("n3".into())).unwrap();
     assert_eq!(world.places(&db), ["n3"]);

@@ -2,8 +2,8 @@
 
 use swarm_agent_core::volumes::admit;
 use swarm_model::{
-    store::{Capacity, Object, Transaction},
-    types::{BindMount, TaskState, UpdateConfig, UpdateOrder, VolumePolicy},
+    store::Capacity,
+    types::{BindMount, UpdateConfig, UpdateOrder, VolumePolicy},
 };
 
 use super::*;
@@ -92,16 +92,13 @@ fn the_strictest_policy_holds_for_all_services_and_outlives_its_own() {
     assert_eq!(world.places(&reader), ["n2", "n2"]);
     assert_eq!(world.volume().policy(), VolumePolicy::Keep);
     world.create(database("db", ""));
-    assert_eq!(world.volume().policy(), VolumePolicy::Prefer);
+    assert_eq!(world.volume().policy(), VolumePolicy::Auto);
 }
 
 #[test]
 fn the_swarms_label_is_the_default_and_bad_values_are_refused() {
     let (mut world, db) = World::with(database("db", ""));
-    let mut cluster = world.cluster.store.cluster().unwrap().clone();
-    (cluster.spec.annotations.labels).insert(POLICY.into(), "keep".into());
-    let (version, now) = (cluster.meta.version, world.cluster.now);
-    (world.cluster).commit(Transaction::new(now).put(Object::Cluster(cluster), version));
+    world.set_default_policy("keep");
     world.set("n2", Availability::Drain);
     assert_eq!(
         world.errors(&db),
@@ -112,7 +109,8 @@ fn the_swarms_label_is_the_default_and_bad_values_are_refused() {
     });
     assert_eq!(world.places(&db), ["n1"]);
     let refused = world.cluster.create(database("x", "Keep")).unwrap_err();
-    let expected = "label swarm.volume.policy: \"Keep\" is not one of keep, move, cache and none";
+    let expected =
+        "label swarm.volume.policy: \"Keep\" is not one of auto, keep, move, cache and none";
     assert_eq!(refused.message, expected);
 }
 

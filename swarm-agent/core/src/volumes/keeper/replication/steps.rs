@@ -188,11 +188,12 @@ impl Replication {
     fn check_room(&self, disk: DiskUsage) -> Result<(), CopyError> {
         if self.kind() == Kind::Move {
             let member = self.first();
-            return Ok(room::for_move(
-                member.volume_bytes,
-                member.copy_bytes,
-                disk,
-            )?);
+            let check = if member.volume().moves_unprompted() {
+                room::for_unprompted_move
+            } else {
+                room::for_move
+            };
+            return Ok(check(member.volume_bytes, member.copy_bytes, disk)?);
         }
 
         let missing = |member: &Member| member.volume_bytes.saturating_sub(member.copy_bytes);

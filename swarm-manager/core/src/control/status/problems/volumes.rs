@@ -1,17 +1,18 @@
 //! The problems of a volume with a home.
 
-use alloc::{format, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     labels::volume::standby,
-    requests::{Problem, ProblemKind},
+    requests::{Problem, ProblemKind, node_argument},
     store::Store,
     time::Timestamp,
-    types::{Availability, NodeState, Volume, VolumeData, VolumePolicy},
+    types::{Availability, Node, NodeState, Service, Volume, VolumeData, VolumePolicy},
     volumes::{copies_warning, image_volume},
 };
 
 use super::{super::volumes::promotion, GRACE};
+use crate::volumes::{backups::settings, meets_constraints};
 
 pub(super) fn problems(store: &Store, volume: &Volume, now: Timestamp) -> Vec<Problem> {
     let found = of_home(store, volume).into_iter();
@@ -105,10 +106,62 @@ fn of_home(store: &Store, volume: &Volume) -> Option<Problem> {
         format!("its home {home} is down")
     } else {
         let (cause, summary) = (copies_warning(store, volume)?, "its copy may lack data");
-        return Some(Problem::new(ProblemKind::VolumeCopies, subject, summary).because(cause));
+        let problem = Problem::new(ProblemKind::VolumeCopies, subject, summary).because(cause);
+        let has_no_choice = volume.other_copies.is_empty();
+        return match store.node(&volume.node).filter(|_| has_no_choice) {
+            Some(home) => {
+                let home = node_argument(store, home);
+                Some(problem.then(format!("swarm-manager volume adopt {name} {home}")))
+            }
+            None => Some(problem),
+        };
     };
-    Some(Problem {
-        is_error: volume.policy().is_strict(),
+    let problem = Problem {
+        is_error: volume.waits_for_home(),
         ..Problem::new(ProblemKind::Volume, subject, summary).because(&volume.message)
-    })
+    };
+
+    match end_of_wait(store, volume) {
+        Some(remedy) => Some(problem.then(remedy)),
+        None => Some(problem),
+    }
+}
+
+/// The command that lets the tasks of a volume run without its home and without a standby copy. It
+/// takes the data of the last backup, or else what a move has left, or else begins without data.
+fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
+    if !volume.waits_for_home() || volume.awaits_restore || volume.data == VolumeData::Expected {
+        return None;
+    }
+    let name = &volume.name;
+    let condition = format!("if the data on {} is gone", volume.hostname);
+    if volume.snapshot().is_some() && settings(store).is_some() {
+        return Some(format!(
+            "swarm-manager volume restore --force {name}   # {condition}"
+        ));
+    }
+
+    let users = volume.users.iter().filter(|user| user.is_deployed);
+    let services: Vec<&Service> = users
+        .filter_map(|user| store.service_by_name(&user.service))
+        .collect();
+    let fits = |node: &&Node| {
+        let mut specs = services.iter().map(|service| &service.serving_spec().task);
+        node.accepts_tasks() && specs.all(|spec| meets_constraints(spec, node))
+    };
+
+    let sealed = volume.old_copies.iter().filter(|copy| !copy.is_replaced);
+    let mut holders = sealed.filter_map(|copy| store.node(&copy.node));
+    if let Some(holder) = holders.find(fits) {
+        let holder = node_argument(store, holder);
+        return Some(format!(
+            "swarm-manager volume adopt {name} {holder}   # {condition}"
+        ));
+    }
+
+    let mut nodes = store.node(&volume.node).into_iter().chain(store.nodes());
+    let node = node_argument(store, nodes.find(fits)?);
+    Some(format!(
+        "swarm-manager volume adopt --empty {name} {node}   # {condition}"
+    ))
 }

@@ -138,7 +138,7 @@ fn a_restore_in_place_lasts_until_the_task_with_the_earlier_data_has_stopped() {
 
 #[test]
 fn a_copy_that_a_drain_has_left_is_listed_also_after_a_recovery_and_no_saved_one_is() {
-    let (mut world, db) = World::backed_up(database("db", ""));
+    let (mut world, db) = World::backed_up(database("db", "none"));
     let mut other = service_spec("other", 1);
     other.task.container.mounts.push(mount("files"));
     world.create(other);

@@ -17,6 +17,8 @@ use crate::{
     volumes::{Incoming, LocalCopy, Stamp, room::DiskUsage},
 };
 
+mod watcher;
+
 const GIB: u64 = 1 << 30;
 const REQUEST: RequestId = RequestId(1);
 
@@ -29,6 +31,8 @@ struct Bench {
     is_held: fn(&Action) -> bool,
     held: Vec<JobId>,
     passes: u64,
+    /// The result of a survey.
+    fingerprint: Option<u64>,
     /// The commands since the last event, without the routine of every round.
     log: Vec<String>,
     commands: Vec<Command>,
@@ -44,6 +48,7 @@ impl Bench {
             is_held: |_| false,
             held: Vec::new(),
             passes: 0,
+            fingerprint: Some(1),
             log: Vec::new(),
             commands: Vec::new(),
         }
@@ -107,12 +112,16 @@ impl Bench {
             Action::Stage(incoming, _) | Action::Mark(Mark::Incoming(incoming)) => {
                 self.disk.incoming = Some(incoming.clone());
             }
+            Action::Apply(NodeStep::Write(stamp)) => {
+                self.disk.copy.as_mut().unwrap().stamp = Some(stamp.clone());
+            }
             Action::Apply(NodeStep::DeleteIncoming) => self.disk.incoming = None,
             Action::Read => return Outcome::Disk(Box::new(self.disk.clone())),
             Action::ReadSlots => return Outcome::Slots(Box::default()),
             Action::ListUsers => return Outcome::Users(Vec::new()),
             Action::MeasureVolume | Action::Send(..) => return Outcome::Number(GIB),
             Action::MeasureCopy(..) => return Outcome::Number(0),
+            Action::Survey => return Outcome::Survey(self.fingerprint),
             Action::ReadUsage => {
                 let used = 50 * GIB;
                 let free = self.free;
