@@ -44,7 +44,8 @@ pub(super) fn advance(
 ) -> Option<Timestamp> {
     let moving = volumes.first()?.moving.clone()?;
     let (phase, deadline) = match next(draft, scheduler, &volumes, &moving, crowded) {
-        Ok(Next::Wait) => return moving.deadline,
+        // A move whose target has everything outlasts its deadline, until that node is ready or down.
+        Ok(Next::Wait) => return moving.deadline.filter(|deadline| *deadline > draft.now()),
         Ok(Next::Commit) => {
             commit(draft, volumes, &moving);
             return None;

@@ -2,13 +2,16 @@ use core::time::Duration;
 
 use swarm_model::{
     requests::VolumeChange,
-    types::{Availability, ManagerStatus, MovePhase, ServiceMode, VolumeData},
-    volumes::VolumeFact,
+    store::Draft,
+    types::{Availability, ManagerStatus, MovePhase, NodeState, ServiceMode, VolumeData},
+    volumes::{VolumeFact, VolumeReport},
 };
 
 use crate::{
     control,
     fixtures::{id, service_spec},
+    leader::Report,
+    scheduler::Placements,
     volumes::tests::{World, consenting, constrain, database, mount},
 };
 
@@ -119,6 +122,29 @@ fn a_drain_goes_on_after_the_loss_of_the_source_the_target_or_the_leader() {
             assert_eq!(world.places(&db), [home], "{phase:?} {lost}");
         }
     }
+}
+
+#[test]
+fn a_synced_move_waits_for_its_target_past_the_deadline_without_a_timer_that_is_due() {
+    let (mut world, _) = World::with(database("db", "keep"));
+    world.stalls_in = Some(MovePhase::Final);
+    world.change(&to("n3")).unwrap();
+    world
+        .cluster
+        .edit_node("n3", |node| node.status.state = NodeState::Disconnected);
+    let synced = VolumeReport::of(world.volume(), VolumeFact::Synced);
+    world
+        .cluster
+        .send_report(&id("n3"), &Report::Volume(synced));
+
+    let later = world.cluster.now + Duration::from_mins(2);
+    let mut draft = Draft::new(&world.cluster.store, later);
+    let wake = super::drive(&mut draft, &Placements::default(), core::iter::empty());
+    assert_eq!(wake, None);
+    assert_eq!(
+        draft.volume("data").unwrap().phase(),
+        Some(MovePhase::Final)
+    );
 }
 
 #[test]
