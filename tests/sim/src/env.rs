@@ -64,6 +64,10 @@ pub enum Sabotage {
     MoveStopsFirst,
     /// A move takes two tasks of its service at once.
     TwoMovesAtOnce,
+    /// A service without a label gets the policy `none`.
+    AutoIgnored,
+    /// A change of a volume leaves its automatic standby copy current.
+    StaleCopyPromoted,
 }
 
 /// A scheduling feature that has a scenario of its own, or all of them.

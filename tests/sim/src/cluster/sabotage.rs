@@ -2,8 +2,9 @@
 //! transaction before it is applied, on every member alike, so the product has no hook for them.
 
 use swarm_model::{
+    labels::volume::POLICY,
     store::{Change, Object, ObjectId, Store, Transaction},
-    types::{RemovedNodes, Service, StartHold, Task, TaskState, TimeRange},
+    types::{RemovedNodes, Service, StartHold, Task, TaskState, TimeRange, WatchState},
 };
 
 use crate::env::Sabotage;
@@ -11,7 +12,7 @@ use crate::env::Sabotage;
 /// Changes a transaction that is about to be applied to the store.
 type Bug = fn(&mut Transaction, &Store);
 
-const BUGS: [(Sabotage, Bug); 11] = [
+const BUGS: [(Sabotage, Bug); 13] = [
     (Sabotage::AddressTwice, give_address_twice),
     (Sabotage::RemovalsForgotten, forget_removals),
     (Sabotage::ContentOverwritten, overwrite_content),
@@ -23,6 +24,8 @@ const BUGS: [(Sabotage, Bug); 11] = [
     (Sabotage::MoveStopsFirst, stop_first),
     (Sabotage::TwoMovesAtOnce, move_another_task),
     (Sabotage::SickNodeDrained, drain_sick_nodes),
+    (Sabotage::AutoIgnored, opt_out_of_auto),
+    (Sabotage::StaleCopyPromoted, keep_copies_current),
 ];
 
 /// `None` if the sabotage is planted elsewhere.
@@ -218,5 +221,25 @@ fn drain_sick_nodes(transaction: &mut Transaction, store: &Store) {
     for mut task in tasks {
         task.draining = true;
         put(transaction, Object::Task(task));
+    }
+}
+
+fn opt_out_of_auto(transaction: &mut Transaction, _store: &Store) {
+    for service in services(transaction) {
+        let labels = &mut service.spec.annotations.labels;
+        labels
+            .entry(POLICY.to_owned())
+            .or_insert_with(|| "none".to_owned());
+    }
+}
+
+fn keep_copies_current(transaction: &mut Transaction, _store: &Store) {
+    for object in objects(transaction) {
+        if let Object::Volume(volume) = object
+            && let Some(watch) = &mut volume.watch
+            && watch.state == WatchState::Quiet
+        {
+            watch.unchanged_since = 1;
+        }
     }
 }

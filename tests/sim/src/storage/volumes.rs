@@ -231,7 +231,8 @@ impl VolumeDisk {
             | NodeStep::Report(_)
             | NodeStep::Measure
             | NodeStep::Copy { .. }
-            | NodeStep::SetAsideUnused => {}
+            | NodeStep::SetAsideUnused
+            | NodeStep::Compare(_) => {}
         }
     }
 

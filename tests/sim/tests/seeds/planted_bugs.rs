@@ -167,3 +167,23 @@ fn a_sleep_that_ends_a_silent_connection_is_found() {
 fn a_connection_that_wakes_nothing_is_found() {
     assert_found(Feature::Mixed, Sabotage::WakeLost, 0, "does not wake");
 }
+
+#[test]
+fn a_database_that_starts_empty_without_a_label_is_found() {
+    assert_found(
+        Feature::Mixed,
+        Sabotage::AutoIgnored,
+        0,
+        "starts without the data",
+    );
+}
+
+#[test]
+fn the_promotion_of_a_stale_copy_is_found() {
+    assert_found(
+        Feature::Mixed,
+        Sabotage::StaleCopyPromoted,
+        0,
+        "fails over to a stale copy",
+    );
+}

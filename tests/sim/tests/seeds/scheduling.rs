@@ -94,6 +94,7 @@ fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change(
         "pruned snapshots",
         "fetched snapshots",
         "promoted copies",
+        "automatic promotions",
         "sick nodes with serving tasks",
         "starts repeated elsewhere",
         "tasks placed at a sick home",

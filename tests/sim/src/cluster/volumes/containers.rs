@@ -12,10 +12,12 @@ use swarm_model::{
 };
 
 use super::Volumes;
-use crate::storage::volumes::Mount;
+use crate::{invariants::promises::data::QUIET, storage::volumes::Mount};
 
 /// Chance per tick, in thousandths, that a container writes, or syncs its write.
 const WRITES: u64 = 400;
+/// The same for a new write to the volume [`QUIET`]: about every 20 seconds.
+const QUIET_WRITES: u64 = 5;
 /// Chance, in thousandths, that a container has ended after its stop signal.
 const STOPS: u64 = 400;
 /// The same per tick, for one whose task is no longer assigned.
@@ -137,7 +139,9 @@ impl Volumes {
     pub(super) fn write(&mut self, mut acknowledge: impl FnMut(&Mount, u64)) {
         for mount in self.disk.mounts.iter_mut().filter(|it| it.is_writable) {
             let copy = self.disk.copies.get_mut(&mount.volume);
-            let Some(copy) = copy.filter(|_| self.env.chance(WRITES)) else {
+            let is_quiet = mount.volume == QUIET && mount.pending.is_none();
+            let chance = if is_quiet { QUIET_WRITES } else { WRITES };
+            let Some(copy) = copy.filter(|_| self.env.chance(chance)) else {
                 continue;
             };
             if let Some(write) = mount.pending.take() {

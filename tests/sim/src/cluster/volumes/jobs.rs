@@ -12,7 +12,7 @@ use swarm_agent_core::volumes::{
     room::DiskUsage,
     standby,
 };
-use swarm_model::agent_call::VolumePass;
+use swarm_model::{agent_call::VolumePass, types::Watch};
 
 use super::{LATE, Volumes, passes::Stream};
 use crate::{
@@ -125,6 +125,8 @@ impl Volumes {
                 content.ok_or_else(|| missing("copy"))?.sync();
             }
             Action::Freeze { purpose, group, .. } => self.freeze(purpose, &group)?,
+            Action::Snapshot { group } => self.freeze(FreezePurpose::Standby, &group)?,
+            Action::Survey => return self.survey(name),
             Action::Mark(mark) => self.mark(name, mark)?,
             Action::CleanUp(step) => self.disk.clean_up(name, step),
             Action::Supersede { cycle } => {
@@ -141,6 +143,28 @@ impl Volumes {
     fn volume(&self, name: &str) -> Result<&Content, CopyError> {
         let copy = self.disk.copies.get(name);
         Ok(&copy.ok_or_else(|| missing("volume"))?.content)
+    }
+
+    fn survey(&mut self, name: &str) -> Result<Outcome, CopyError> {
+        let content = self.volume(name)?;
+        let is_small = content.bytes() <= Watch::MAX_BYTES;
+        let fingerprint = content.fingerprint();
+
+        self.agent.watched.insert(name.to_owned(), fingerprint);
+        Ok(Outcome::Survey(is_small.then_some(fingerprint)))
+    }
+
+    /// Reports the first change of each volume since its survey, as inotify does.
+    pub(super) fn report_changes(&mut self) {
+        let has_changed = |name: &String, surveyed: &mut u64| {
+            let copy = self.disk.copies.get(name);
+            copy.is_none_or(|copy| copy.content.fingerprint() != *surveyed)
+        };
+        let changed: Vec<_> = self.agent.watched.extract_if(.., has_changed).collect();
+
+        for (name, _) in changed {
+            self.step(Event::Changed(name));
+        }
     }
 
     fn read(&self, name: &str) -> Outcome {

@@ -57,6 +57,8 @@ struct Agent {
     fetching: BTreeSet<JobId>,
     /// The passes whose cancellation the keeper has yet to learn.
     cancelled: Vec<JobId>,
+    /// The volumes whose next change is reported, with their fingerprints at the last survey.
+    watched: BTreeMap<String, u64>,
     /// The destination and the number of each last live pass.
     live_passes: BTreeMap<(FreezePurpose, String), (Destination, u64)>,
     /// The snapshots of the last freezes.
@@ -111,6 +113,7 @@ impl Agent {
             jobs: VecDeque::new(),
             fetching: BTreeSet::new(),
             cancelled: Vec::new(),
+            watched: BTreeMap::new(),
             live_passes: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -242,6 +245,7 @@ impl Volumes {
         self.start_agent();
         self.let_planted_bugs_act();
         self.finish_cancelled();
+        self.report_changes();
 
         let wake_at = self.agent.keeper.wake_at();
         if wake_at.is_some_and(|due| due <= elapsed()) {
@@ -267,7 +271,8 @@ pub(crate) async fn run(cluster: Arc<Cluster>, check: Check) {
                 let history = &mut *lock(&cluster.history.inner);
                 let writes = history.volume_writes.entry(mount.volume.clone());
                 writes.or_default().insert(write);
-                history.scheduling.promises.data.acknowledge(mount, write);
+                let ledger = &mut history.scheduling.promises.data;
+                ledger.acknowledge(&history.store, mount, write);
             });
             if cluster.env.chance(WRITE_BACK) {
                 volumes.disk.write_back();

@@ -1,18 +1,31 @@
 //! An acknowledged write stays on some disk until the operator chooses a copy. A task starts
-//! without it only if the operator or a long outage has parted the two, and `service ps` says so.
+//! without it only after that choice, or after the promotion of a copy that had everything which its
+//! home had last reported. No drain, pause or outage excuses a start without data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_manager_core::control::shown_task;
 use swarm_model::{
     id::{NodeId, TaskId},
     store::{Event, Object, Store},
-    time::Timestamp,
-    types::NodeState,
+    types::{NodeState, Volume, VolumeData, WatchState},
+    volumes::mounted,
 };
 
 use super::Count;
 use crate::storage::volumes::{Mount, VolumeDisk, Writes};
+
+/// The volume that is small, and seldom written to.
+pub(crate) const QUIET: &str = "settings";
+
+/// An automatic promotion.
+#[derive(Debug)]
+struct Promotion {
+    volume: String,
+    node: NodeId,
+    cycle: u64,
+    /// The state that the home had last reported.
+    fingerprint: u64,
+}
 
 /// The writes that users are owed.
 #[derive(Debug, Default)]
@@ -27,53 +40,105 @@ pub(crate) struct Ledger {
     forfeited: BTreeSet<TaskId>,
     /// The tasks whose start has been checked, with each volume.
     started: BTreeSet<(TaskId, String)>,
-    /// The volumes without a policy.
-    pub(crate) plain: BTreeSet<&'static str>,
-    /// Whether their tasks may have had to leave them.
-    is_parted: bool,
+    /// The tasks that an automatic promotion has left behind. Their writes stay on some disk.
+    cut_off: BTreeSet<TaskId>,
+    /// The automatic promotions whose copies have yet to be checked.
+    promotions: Vec<Promotion>,
     /// The volumes of which several nodes have a copy by design.
     pub(crate) scattered: BTreeSet<&'static str>,
 }
 
 impl Ledger {
-    /// Notes that tasks without a policy may start without their data from now on.
-    pub(crate) fn excuse(&mut self) {
-        self.is_parted = true;
-    }
+    /// A new volume waits for no lost node, so nothing is owed until the leader knows that it exists.
+    pub(crate) fn acknowledge(&mut self, store: &Store, mount: &Mount, write: u64) {
+        let name = &mount.volume;
+        let is_new = store.volume(name).is_none_or(|volume| {
+            volume.data == VolumeData::Expected && !volume.policy().requires_home()
+        });
 
-    pub(crate) fn acknowledge(&mut self, mount: &Mount, write: u64) {
-        if !self.forfeited.contains(&mount.task) && !self.scattered.contains(&*mount.volume) {
-            let owed = self.owed.entry(mount.volume.clone()).or_default();
-            owed.insert(write);
+        if self.cut_off.contains(&mount.task) {
+            self.set_aside.push((name.clone(), Writes::from([write])));
+        } else if !is_new
+            && !self.forfeited.contains(&mount.task)
+            && !self.scattered.contains(&**name)
+        {
+            self.owed.entry(name.clone()).or_default().insert(write);
         }
     }
 
-    /// Notes the operator's adoptions in a committed entry.
-    pub(super) fn note(&mut self, store: &Store, events: &[Event], author: &str, count: Count<'_>) {
-        for event in events.iter().filter(|_| !author.is_empty()) {
-            if let Event::Updated {
+    /// Notes the adoptions and promotions in a committed entry.
+    pub(super) fn note(
+        &mut self,
+        store: &Store,
+        events: &[Event],
+        author: &str,
+        count: Count<'_>,
+    ) -> Result<(), String> {
+        for event in events {
+            let Event::Updated {
                 old: Object::Volume(old),
                 new: Object::Volume(new),
             } = event
-                && new.adopted_at != old.adopted_at
-            {
+            else {
+                continue;
+            };
+            let is_promotion = new.promoted.is_some() && new.id != old.id;
+
+            if is_promotion && author.is_empty() {
+                count("automatic promotions");
+                self.note_promotion(store, old, new)?;
+            } else if is_promotion {
+                count("promoted copies");
+            }
+            if new.adopted_at != old.adopted_at && (is_promotion || !author.is_empty()) {
                 count("adoptions");
                 let owed = self.owed.remove_entry(&new.name);
-                if new.promoted.is_some() && new.id != old.id {
-                    count("promoted copies");
-                    self.set_aside.extend(owed);
-                }
+                self.set_aside.extend(owed.filter(|_| is_promotion));
                 self.chosen.insert(new.name.clone(), new.node.clone());
-                let is_restored = new.restored_at != old.restored_at;
-                let elsewhere = (store.tasks()).filter(|task| task.node != new.node || is_restored);
-                let placed = elsewhere.filter(|task| !task.node.is_empty());
-                let mounting = placed.filter(|task| {
-                    let mounts = swarm_model::volumes::mounted(task);
-                    mounts.iter().any(|it| it.name == new.name)
-                });
-                self.forfeited.extend(mounting.map(|task| task.id.clone()));
+                self.forfeited.extend(displaced(store, old, new));
             }
         }
+        Ok(())
+    }
+
+    fn note_promotion(&mut self, store: &Store, old: &Volume, new: &Volume) -> Result<(), String> {
+        let name = &new.name;
+        if store
+            .node(&old.node)
+            .is_some_and(|home| home.status.state != NodeState::Down)
+        {
+            return Err(format!("volume {name} fails over from a home that is up"));
+        }
+        let watch = old.watch.filter(|watch| watch.state == WatchState::Quiet);
+        let watch = watch.ok_or_else(|| format!("volume {name} fails over to a stale copy"))?;
+
+        self.cut_off.extend(displaced(store, old, new));
+        self.promotions.push(Promotion {
+            volume: name.clone(),
+            node: new.node.clone(),
+            cycle: new.promoted.unwrap_or_default(),
+            fingerprint: watch.fingerprint,
+        });
+        Ok(())
+    }
+
+    /// Compares each promoted slot with its home's last report. The slot becomes the volume a tick later.
+    fn check_promotions(&mut self, disks: &BTreeMap<&NodeId, &VolumeDisk>) -> Result<(), String> {
+        for promotion in self.promotions.drain(..) {
+            let name = &promotion.volume;
+            let slots = disks
+                .get(&promotion.node)
+                .into_iter()
+                .flat_map(|disk| &disk.standby);
+            let mut promoted = slots.filter(|((volume, _), (slot, _))| {
+                volume == name && slot.generation.cycle == promotion.cycle
+            });
+
+            if promoted.any(|(_, (_, content))| content.fingerprint() != promotion.fingerprint) {
+                return Err(format!("volume {name} fails over to a stale copy"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks the disks of all hosts, and the containers that have started since the last call.
@@ -83,6 +148,8 @@ impl Ledger {
         disks: &BTreeMap<&NodeId, &VolumeDisk>,
         count: Count<'_>,
     ) -> Result<(), String> {
+        self.check_promotions(disks)?;
+
         // The managers may have forgotten the task of a container that still writes.
         for (name, chosen) in std::mem::take(&mut self.chosen) {
             let others = disks.iter().filter(|(node, _)| ***node != chosen);
@@ -132,18 +199,17 @@ impl Ledger {
             count("starts with the data");
             return Ok(());
         }
-        count("starts without the data");
-        let start = format!(
-            "{} starts without the data of volume {name}",
-            task.container_name()
-        );
-        let shown = shown_task(store, task.clone(), Timestamp::default());
-        if !(self.is_parted && self.plain.contains(name.as_str())) {
-            Err(format!("{start}, although its home could have had it"))
-        } else if shown.status.err.contains(&format!("volume {name}")) {
-            Ok(())
-        } else {
-            Err(format!("{start} in silence"))
-        }
+        let task = task.container_name();
+        Err(format!("{task} starts without the data of volume {name}"))
     }
+}
+
+/// The tasks that have another copy than the one that has become the volume's data.
+fn displaced(store: &Store, old: &Volume, new: &Volume) -> Vec<TaskId> {
+    let is_restored = new.restored_at != old.restored_at;
+    let placed = store.tasks().filter(|task| !task.node.is_empty());
+    let elsewhere = placed.filter(|task| task.node != new.node || is_restored);
+    let mounting =
+        elsewhere.filter(|task| mounted(task).iter().any(|mount| mount.name == new.name));
+    mounting.map(|task| task.id.clone()).collect()
 }

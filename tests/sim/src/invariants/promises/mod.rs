@@ -3,7 +3,8 @@
 //!
 //! | module | promise |
 //! |---|---|
-//! | `data` | An acknowledged write is never lost, and no task starts without its data in silence. |
+//! | `data` | An acknowledged write is never lost, and no task starts without its data. |
+//! | `drains` | A drain ends without a task on the node, unless a label keeps one there. |
 //! | `backups` | No prune removes a snapshot that the latest saved state names. |
 //! | `standby` | A promoted copy is a state that the volume has had, and no last copy is deleted. |
 //! | `writers` | No directory has two instances of a database. |
@@ -17,6 +18,7 @@
 pub(crate) mod backups;
 pub(crate) mod changes;
 pub(crate) mod data;
+pub(crate) mod drains;
 pub(crate) mod jobs;
 pub(crate) mod named;
 pub(crate) mod plans;
@@ -58,7 +60,7 @@ impl Promises {
             self.jobs.excuse_forgotten(events);
             return Ok(());
         }
-        self.data.note(store, events, author, count);
+        self.data.note(store, events, author, count)?;
         self.suspicions.check(store, events, count)?;
         jobs::check_paused(store, events, count)?;
         updates::check(store, events, count)?;

@@ -87,7 +87,7 @@ struct Operator {
     backup: Backup,
     /// Counts the commands, and makes their values differ.
     number: u64,
-    /// Whether the volume without a policy has had no service. A prune may take it then.
+    /// Whether a volume without a label has had no service. A prune may take it then.
     was_unused: bool,
 }
 
@@ -161,7 +161,6 @@ impl Operator {
             Command::RollBack => edit(one_of(&[name, APP]), Edit::RollBack),
             Command::Scale => {
                 let replicas = env.below(database.max_replicas + 1);
-                self.was_unused |= replicas == 0;
                 Request::Scale {
                     name: name.to_owned(),
                     replicas,
@@ -270,18 +269,22 @@ impl Operator {
         }
     }
 
-    /// One node at a time is drained.
+    /// One node at a time is drained or paused.
     fn drain_or_activate(&self, host: &Host) -> Request {
-        let history = &mut *lock(&self.cluster.history.inner);
+        let history = lock(&self.cluster.history.inner);
         let mut nodes = history.store.nodes();
-        if let Some(drained) = nodes.find(|it| it.spec.availability == Availability::Drain) {
+        if let Some(drained) = nodes.find(|it| it.spec.availability != Availability::Active) {
             let (node, availability) = (drained.id.clone(), Availability::Active);
             return Request::SetAvailability { node, availability };
         }
-        history.scheduling.promises.data.excuse();
+        let is_pause = self.cluster.env.chance(200);
         Request::SetAvailability {
             node: host.node_id.clone(),
-            availability: Availability::Drain,
+            availability: if is_pause {
+                Availability::Pause
+            } else {
+                Availability::Drain
+            },
         }
     }
 

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     cluster::{Cluster, requests::Request},
     env::{elapsed, lock, sleep},
+    invariants::promises::data::QUIET,
     network::HostId,
     runtime::SimJoinError,
     scenarios::nemesis,
@@ -20,6 +21,8 @@ use crate::{
 const PAUSE_MS: (u64, u64) = (1000, 7000);
 /// A short outage is long enough for the node to be down.
 const OUTAGE_MS: (u64, u64) = (3000, 9000);
+/// An outage in which a small volume fails over.
+const FAILOVER: Duration = Duration::from_secs(18);
 /// What the clocks leap by in a long outage.
 const LONG: Duration = Duration::from_mins(6);
 /// Bytes per second. The swarm's state is as much smaller than a real one as this is slower.
@@ -41,6 +44,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
             env.millis(OUTAGE_MS.0, OUTAGE_MS.1),
         );
         let rest = match env.below(kinds) {
+            0 if env.chance(600) => {
+                let home = home_of_quiet_volume(&cluster).unwrap_or(host);
+                nemesis::isolate(&cluster, home, FAILOVER)
+            }
             0..3 => nemesis::isolate(&cluster, host, lasts),
             3 => nemesis::power_off(&cluster, host, lasts),
             4 => nemesis::kill_agent(&cluster, host, lasts),
@@ -92,6 +99,12 @@ async fn slow_disks(cluster: &Arc<Cluster>, lasts: Duration) -> nemesis::Rest {
     Vec::new()
 }
 
+fn home_of_quiet_volume(cluster: &Cluster) -> Option<HostId> {
+    let history = lock(&cluster.history.inner);
+    let volume = history.store.volume(QUIET)?;
+    cluster.host_of(&volume.node).map(|home| home.id)
+}
+
 /// Minutes pass while the host is cut off. They pass at once, and a new leader takes its timers from
 /// the clock.
 async fn long_outage(cluster: &Arc<Cluster>, host: HostId) -> nemesis::Rest {
@@ -99,7 +112,6 @@ async fn long_outage(cluster: &Arc<Cluster>, host: HostId) -> nemesis::Rest {
     sleep(Duration::from_secs(5)).await;
     {
         let history = &mut *lock(&cluster.history.inner);
-        history.scheduling.promises.data.excuse();
         history.scheduling.promises.jobs.excuse_all(&history.store);
     }
     cluster.leap(LONG);

@@ -28,7 +28,7 @@ use crate::{
     env::{lock, sleep, spawn, start},
     invariants::{
         history::History,
-        promises::{named, writers},
+        promises::{drains, named, writers},
         scheduling::Scheduling,
     },
     scenarios::{chaos, nemesis},
@@ -64,7 +64,8 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     check_prunes(cluster)?;
     let now = || cluster.host(0).now();
     eventually(cluster, "without faults", |it| {
-        named::check(&it.store, now())
+        named::check(&it.store, now())?;
+        drains::check(&it.store)
     })
     .await?;
     nemesis::activate_everything(cluster).await;

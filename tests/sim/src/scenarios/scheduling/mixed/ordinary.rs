@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{
-    super::{
-        operator::{eventually, insist},
-        stacks::{
-            deployment::{Deployment, name},
-            table::{Mode, STACKS, VOLUMES},
-        },
+use super::super::{
+    operator::{eventually, insist},
+    stacks::{
+        deployment::{Deployment, name},
+        table::{Mode, STACKS, VOLUMES},
     },
-    stack::PLAIN,
 };
 use crate::{
     cluster::{Cluster, requests::Request},
@@ -25,7 +22,6 @@ pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<Deployment, String>
     env.trace(format_args!("stack {}, moves: {moves}", stack.name));
     {
         let ledger = &mut lock(&cluster.history.inner).scheduling.promises.data;
-        ledger.plain.extend(VOLUMES.into_iter().chain([PLAIN]));
         if !stack.has_single_copies() || !stack.has_simple_mounts() {
             ledger.scattered.extend(VOLUMES);
         }

@@ -22,6 +22,7 @@ use crate::{
     env::{Env, lock},
     invariants::promises::{
         changes::{APP, MISSING},
+        data::QUIET,
         suspicions::BYSTANDER,
     },
 };
@@ -34,8 +35,8 @@ pub(super) const BACKUP_IMAGE: &str =
 pub(super) const SECRET: &str = "key";
 /// The author of releases.
 pub(super) const PIPELINE: &str = "ci";
-/// The volume without a policy.
-pub(super) const PLAIN: &str = "db";
+/// The database's volume without a label.
+const PLAIN: &str = "db";
 
 /// A service that writes to a volume.
 #[derive(Debug)]
@@ -48,7 +49,13 @@ pub(super) struct Database {
     pub(super) max_replicas: u64,
 }
 
-pub(super) const DATABASES: [Database; 3] = [
+pub(super) const DATABASES: [Database; 4] = [
+    Database {
+        names: ["m-wiki", "m-notes"],
+        policy: None,
+        volumes: &[QUIET],
+        max_replicas: 1,
+    },
     Database {
         names: ["m-db", "m-postgres"],
         policy: None,
@@ -93,6 +100,9 @@ impl Database {
     pub(super) fn spec(&self, env: &Env, name: &str) -> ServiceSpec {
         let image = format!("postgres:{}", env.below(1000));
         let mut spec = ServiceSpec::replicated(name, &image, 1);
+        if self.volumes == [PLAIN] {
+            spec.task.container.args = vec!["postgres".to_owned()];
+        }
         if let Some(policy) = self.policy {
             label(&mut spec, POLICY, policy);
             label(&mut spec, STANDBY, "@every 1m");
