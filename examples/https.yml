@@ -26,10 +26,6 @@ services:
       - acme:/acme
     networks: [edge]
     deploy:
-      labels:
-        # When its node is lost, Traefik starts on another manager at once. There it uses the
-        # certificates that it has left earlier, or gets new ones.
-        swarm.volume.policy: cache
       placement:
         constraints: [node.role == manager]
 

@@ -34,10 +34,6 @@ services:
       interval: 5s
       start_period: 5m
     stop_grace_period: 1m
-    deploy:
-      labels:
-        # The database runs only where its data is, and a drain of that node moves both.
-        swarm.volume.policy: move
 
 volumes:
   data:

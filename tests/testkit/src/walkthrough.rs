@@ -61,7 +61,13 @@ pub fn push_postgres(lab: &Lab) -> anyhow::Result<()> {
 /// Pushes that image as `REPOSITORY[:TAG]`.
 pub fn push_postgres_as(lab: &Lab, name: &str) -> anyhow::Result<()> {
     let programs = ["postgres", "initdb", "psql"];
-    push_one(lab, name, &programs, &["/bin/database"], "postgres")
+    push_one(
+        lab,
+        name,
+        &programs,
+        &["/bin/docker-entrypoint.sh", "postgres"],
+        "postgres",
+    )
 }
 
 /// Makes an image of busybox and some of PostgreSQL's binaries.
@@ -74,7 +80,7 @@ fn push_one(
 ) -> anyhow::Result<()> {
     let root = lab.directory().join(name);
     busybox(&root)?;
-    write_script(&root, "bin/database", DATABASE)?;
+    write_script(&root, "bin/docker-entrypoint.sh", DATABASE)?;
     write_script(&root, "www/cgi-bin/index.cgi", SITE)?;
     let users = "root:x:0:0::/:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n";
     fs::write(root.join("etc/passwd"), users)?;

@@ -18,7 +18,7 @@ const STACK: &str = r#"version: "3.8"
 services:
   psql:
     image: postgres
-    command: [sh, -c, "POSTGRES_PASSWORD=$$(cat /run/secrets/password) exec /bin/database"]
+    command: [sh, -c, "POSTGRES_PASSWORD=$$(cat /run/secrets/password) exec docker-entrypoint.sh postgres"]
     stop_signal: SIGINT
     secrets: [password]
     volumes: [data:/var/lib/postgresql]

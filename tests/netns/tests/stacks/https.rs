@@ -99,6 +99,10 @@ impl Drop for Pebble {
 
 /// Runs curl as a client outside the swarm that trusts only this root.
 fn curl(lab: &Lab, pebble: &Pebble, root: &str, url: &str) -> anyhow::Result<String> {
+    run(curl_command(lab, pebble, root).arg(url))
+}
+
+fn curl_command(lab: &Lab, pebble: &Pebble, root: &str) -> Command {
     let mut curl = lab.client().command("curl");
     curl.args([
         "-sSL",
@@ -113,10 +117,19 @@ fn curl(lab: &Lab, pebble: &Pebble, root: &str, url: &str) -> anyhow::Result<Str
         curl.arg("--resolve")
             .arg(format!("{DOMAIN}:{port}:{}", pebble.site));
     }
-    run(curl
-        .arg("--cacert")
-        .arg(pebble.directory.join(root))
-        .arg(url))
+    curl.arg("--cacert").arg(pebble.directory.join(root));
+    curl
+}
+
+/// The chain of certificates that the site serves.
+fn certificates(lab: &Lab, pebble: &Pebble) -> String {
+    let mut curl = curl_command(lab, pebble, "root.pem");
+    curl.args(["--output", "/dev/null", "--write-out", "%{certs}"]);
+    curl.arg(format!("https://{DOMAIN}/"));
+
+    let chain = wait::until("the site", 3 * CONVERGE_TIMEOUT, || run(&mut curl)).unwrap();
+    assert!(chain.contains("BEGIN CERTIFICATE"), "{chain}");
+    chain
 }
 
 pub(super) fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
@@ -182,4 +195,36 @@ fn traefik_serves_https_and_loses_no_request_in_a_rolling_update() {
         tasks.len() >= 2,
         "an old and a new task have served: {tasks:?}"
     );
+}
+
+#[test]
+fn traefik_serves_the_same_certificate_after_its_host_is_lost() {
+    let swarm = Swarm::up_with_defaults(3, 3).unwrap();
+    let lab = &swarm.lab;
+    let set_others = |availability: &str| {
+        for host in ["host1", "host2"] {
+            let update = format!("node update --availability={availability} {host}");
+            swarm.run(&update).unwrap();
+        }
+    };
+    let pebble = Pebble::start(lab, lab.host(2).ip()).unwrap();
+    set_others("pause");
+    deploy(&swarm, &pebble).unwrap();
+    pebble.until_site(lab);
+    let chain = certificates(lab, &pebble);
+
+    // The first copy is made when a node can take it, so it has the certificate.
+    let stored = lab.host(3).state_dir().join("containers/volumes/edge_acme");
+    let stored = || fs::read_to_string(stored.join("_data/acme.json"));
+    let is_stored = || stored().is_ok_and(|text| text.contains(DOMAIN));
+    wait::until_true("the stored certificate", CONVERGE_TIMEOUT, is_stored).unwrap();
+    set_others("active");
+    let has_copy = || {
+        let volumes = swarm.run("volume ls --all-nodes");
+        volumes.is_ok_and(|volumes| volumes.contains("(standby, "))
+    };
+    wait::until_true("a standby copy", CONVERGE_TIMEOUT, has_copy).unwrap();
+
+    lab.set_connected(3, false).unwrap();
+    assert_eq!(certificates(lab, &pebble), chain);
 }

@@ -6,8 +6,8 @@ const KEEP: &str = "--label=swarm.volume.policy=keep";
 const PS: &str = "service ps --no-trunc db";
 
 #[test]
-fn without_a_label_a_drain_says_everywhere_that_the_data_stays_behind() {
-    let swarm = with_database("");
+fn under_none_a_drain_says_everywhere_that_the_data_stays_behind() {
+    let swarm = with_database("--label=swarm.volume.policy=none");
     let manager = swarm.manager();
     let mut drain = manager.swarm_command();
     let drain = drain.args(["node", "update", "--availability=drain", "host2"]);
@@ -42,7 +42,9 @@ fn without_a_label_a_drain_says_everywhere_that_the_data_stays_behind() {
 
 #[test]
 fn a_kept_volume_survives_a_prune_and_is_not_made_again_after_a_loss() {
-    let swarm = with_database("");
+    let swarm = Swarm::up(2).unwrap();
+    swarm.run("swarm update --volume-policy=none").unwrap();
+    let swarm = add_database(swarm, "");
     swarm.run("swarm update --volume-policy=keep").unwrap();
     let stamp = volumes_dir(&swarm, 2).join("data/home.json");
     let is_kept = || fs::read_to_string(&stamp).is_ok_and(|it| it.contains(r#""is_kept":true"#));

@@ -1,5 +1,6 @@
 //! The homes and moves of volumes, and volume plugins.
 
+mod auto;
 mod frozen;
 mod homes;
 pub(crate) mod mock_plugin;

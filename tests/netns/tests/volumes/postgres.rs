@@ -238,16 +238,69 @@ fn under_keep_every_row_outlasts_a_rename_with_a_new_tag_and_without_prune() {
     assert_eq!(swarm.until_tasks(1).unwrap()[0].host, 2);
 }
 
-#[test]
-fn without_a_label_every_row_outlasts_an_outage_a_prune_and_a_start_first_update() {
+fn unlabelled_stack() -> String {
+    STACK.replace("labels: {swarm.volume.policy: move}", "replicas: 1")
+}
+
+/// Two hosts, with the database on the second, and no label of ours.
+fn unlabelled_shop() -> (Swarm, Writer) {
     let (swarm, writer) = shop_of(2, 1, |swarm| {
-        // Without a policy, no search leads the first task to the volume.
+        // Without a label, no search leads the first task to the volume.
         swarm.run("node update --availability=pause host1").unwrap();
-        STACK.replace("labels: {swarm.volume.policy: move}", "replicas: 1")
+        unlabelled_stack()
     });
     swarm
         .run("node update --availability=active host1")
         .unwrap();
+    (swarm, writer)
+}
+
+#[test]
+fn without_a_label_every_row_outlasts_a_pause_a_drain_a_reservation_and_a_rename() {
+    let (swarm, writer) = unlabelled_shop();
+    let manager = swarm.manager();
+
+    swarm.run("node update --availability=pause host2").unwrap();
+    let pid = swarm.until_tasks(1).unwrap()[0].pid;
+    kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
+    writer.check("a crash on a paused node");
+    until_home(&swarm, VOLUME, 2, "ready");
+
+    swarm.run("node update --availability=drain host2").unwrap();
+    until_home(&swarm, VOLUME, 1, "ready");
+    writer.check("a drain");
+
+    // Each of the two reservations takes most of a node.
+    swarm
+        .run("node update --availability=active host2")
+        .unwrap();
+    let memory = "node inspect --format={{.Description.Resources.MemoryBytes}} host1";
+    let memory: u64 = swarm.run(memory).unwrap().trim().parse().unwrap();
+    let reservation = format!("--reserve-memory={}", memory / 3 * 2);
+    swarm.start("load", 1, &reservation).unwrap();
+    swarm
+        .run(&format!("service update --detach {reservation} shop_db"))
+        .unwrap();
+    until_home(&swarm, VOLUME, 2, "ready");
+    writer.check("a larger reservation");
+    swarm.run("service rm load").unwrap();
+
+    let old = swarm.until_tasks(1).unwrap();
+    let renamed = unlabelled_stack().replace("  db:", "  database:");
+    // The old service still has the published port.
+    deploy(&swarm, &renamed.replace("5432:5432", "5433:5432"));
+    let ps = "service ps --no-trunc --format={{.CurrentState}}:{{.Error}} shop_database";
+    until_prints(manager, ps, &format!("volume {VOLUME}"));
+    assert_eq!(swarm.tasks().unwrap(), old);
+    swarm.run("service rm shop_db").unwrap();
+    deploy(&swarm, &renamed);
+    until_prints(manager, ps, "Running");
+    writer.check("a rename");
+}
+
+#[test]
+fn without_a_label_every_row_outlasts_an_outage_a_prune_and_a_start_first_update() {
+    let (swarm, writer) = unlabelled_shop();
     let (manager, task) = (swarm.manager(), swarm.until_tasks(1).unwrap()[0].pid);
     swarm.lab.partition(&[1], &[2]).unwrap();
     until_prints(
@@ -290,7 +343,7 @@ fn every_row_outlasts_a_drain_when_the_image_declares_a_volume_below_the_mount()
         let changes = [
             &volume,
             "--change=USER postgres",
-            r#"--change=CMD ["/bin/database"]"#,
+            r#"--change=CMD ["/bin/docker-entrypoint.sh", "postgres"]"#,
         ];
         host.docker(&[&["commit"], &changes[..], &["base", &image]].concat())
             .unwrap();

@@ -13,7 +13,7 @@ pub(super) const STANDBY: &str =
     "--label=swarm.volume.policy=keep --label=swarm.volume.standby=@yearly";
 
 /// The file `rows` of each volume that the host has set aside, once there is one.
-fn rows_aside(swarm: &Swarm, host: usize) -> Vec<String> {
+pub(super) fn rows_aside(swarm: &Swarm, host: usize) -> Vec<String> {
     until_prints(swarm.lab.host(host), "volume ls", "data.aside-");
     run(swarm.lab.host(host), "volume prune --all --force").unwrap();
     let names = run(

@@ -1,0 +1,122 @@
+//! Volumes without a label: they move with their tasks, and small ones fail over.
+
+use swarm_testkit::netns;
+
+use super::*;
+
+const LIST: &str = "volume ls --all-nodes --format={{.Name}}:{{.Home}}:{{.Policy}}:{{.Copies}}";
+
+fn with_default_heartbeats() -> Swarm {
+    add_database(Swarm::up_with_defaults(2, 1).unwrap(), "")
+}
+
+/// Waits until a host has a standby copy in which `rows` has this text, and the leader knows it.
+fn until_copied(swarm: &Swarm, host: usize, rows: &str) {
+    let written = fs::metadata(data_dir(swarm, 3 - host).join("rows")).unwrap();
+    let written = jiff::Timestamp::try_from(written.modified().unwrap()).unwrap();
+
+    wait::until(rows, CONVERGE_TIMEOUT, || {
+        let standby = &api::get(swarm.manager(), "/swarm.v1/volumes/data")?["Standby"];
+        let frozen_at: jiff::Timestamp = standby["FrozenAt"].as_str().unwrap_or("").parse()?;
+        let is_current = standby["Node"] == format!("host{host}") && frozen_at > written;
+        ensure!(is_current, "{standby}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+fn until_down(swarm: &Swarm, host: usize) {
+    let state = format!("node inspect --format={{{{.Status.State}}}} host{host}");
+    until_prints(swarm.manager(), &state, "down");
+}
+
+#[test]
+fn without_a_label_a_drain_moves_the_data_and_no_prune_takes_it() {
+    let swarm = with_database("");
+    let mut drain = swarm.manager().swarm_command();
+    let drain = drain.args(["node", "update", "--availability=drain", "host2"]);
+    let warning = String::from_utf8(drain.output().unwrap().stderr).unwrap();
+    assert!(
+        warning.starts_with("volume data moves to a node"),
+        "{warning}"
+    );
+    assert_eq!(rows_on(&swarm, 1), "1");
+    until_prints(swarm.manager(), LIST, "data:host1:auto:");
+
+    swarm.run("service scale --detach db=0").unwrap();
+    let is_unused = || swarm.run("ps -aq").is_ok_and(|listed| listed.is_empty());
+    wait::until_true("no container", CONVERGE_TIMEOUT, is_unused).unwrap();
+    swarm.run("volume prune --all --force").unwrap();
+    swarm.run("service scale --detach db=1").unwrap();
+    assert_eq!(rows_on(&swarm, 1), "1");
+}
+
+#[test]
+fn a_small_volume_fails_over_with_its_data_and_later_writes_are_set_aside() {
+    let swarm = with_default_heartbeats();
+    let rows = data_dir(&swarm, 2).join("rows");
+    until_copied(&swarm, 1, "1");
+    fs::write(&rows, "12").unwrap();
+    until_copied(&swarm, 1, "12");
+
+    swarm.lab.partition(&[1], &[2]).unwrap();
+    fs::write(&rows, "123").unwrap();
+    until_down(&swarm, 2);
+    until_home(&swarm, "data", 1, "ready");
+    swarm.lab.heal().unwrap();
+    assert_eq!(rows_on(&swarm, 1), "12");
+
+    assert_eq!(standby::rows_aside(&swarm, 2), ["123"]);
+    until_prints_problem(&swarm, "host2");
+}
+
+#[test]
+fn a_host_that_shuts_down_leaves_its_last_writes_in_the_standby_copy() {
+    let mut swarm = with_default_heartbeats();
+    until_copied(&swarm, 1, "1");
+
+    fs::write(data_dir(&swarm, 2).join("rows"), "12").unwrap();
+    let home = swarm.lab.host_mut(2);
+    netns::run(&mut home.agent_command(&["shutdown"])).unwrap();
+    home.end_agent().unwrap();
+
+    until_home(&swarm, "data", 1, "ready");
+    assert_eq!(rows_on(&swarm, 1), "12");
+}
+
+#[test]
+fn a_large_volume_waits_for_its_node_until_the_command_that_status_gives() {
+    let swarm = with_default_heartbeats();
+    let ballast = data_dir(&swarm, 2).join("ballast");
+    fs::write(ballast, vec![1; 20 << 20]).unwrap();
+    let has_no_copy = || {
+        let volume = api::get(swarm.manager(), "/swarm.v1/volumes/data");
+        volume.is_ok_and(|volume| volume["Standby"].is_null())
+    };
+    wait::until_true("no copy", CONVERGE_TIMEOUT, has_no_copy).unwrap();
+
+    swarm.lab.partition(&[1], &[2]).unwrap();
+    until_down(&swarm, 2);
+    let command = "volume adopt --empty data host1";
+    until_prints_problem(&swarm, command);
+    until_prints(swarm.manager(), "service ps db", "Pending");
+
+    swarm.run(command).unwrap();
+    swarm.lab.heal().unwrap();
+    assert_eq!(rows_on(&swarm, 1), "");
+    assert_eq!(standby::rows_aside(&swarm, 2), ["1"]);
+}
+
+/// Waits until `status`, which then fails, prints a text.
+fn until_prints_problem(swarm: &Swarm, wanted: &str) {
+    wait::until(wanted, CONVERGE_TIMEOUT, || {
+        let output = swarm.manager().swarm_command().arg("status").output()?;
+        let printed = String::from_utf8(output.stdout)?;
+        ensure!(
+            printed.contains(wanted) && printed.contains("volume"),
+            "{printed}"
+        );
+        Ok(())
+    })
+    .unwrap();
+}
