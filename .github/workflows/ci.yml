@@ -56,10 +56,8 @@ jobs:
           path: |
             ~/.cargo/bin/bpf-linker
             ~/.cargo/registry
-            /var/cache/swarm-xtask/gate/target/*/.fingerprint
-            /var/cache/swarm-xtask/gate/target/*/build
-            /var/cache/swarm-xtask/gate/target/*/deps/lib*
-            !/var/cache/swarm-xtask/gate/target/*/deps/libswarm*
+            /var/cache/swarm-xtask/gate/target/*/build/*
+            !/var/cache/swarm-xtask/gate/target/*/build/swarm*
             /var/cache/swarm-xtask/releases
           key: gate-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml', 'tests/releases/*/source') }}
       - run: .ci/run
@@ -91,10 +89,8 @@ jobs:
         with:
           path: |
             ~/.cargo/registry
-            target/debug/.fingerprint
-            target/debug/build
-            target/debug/deps/lib*
-            !target/debug/deps/libswarm*
+            target/debug/build/*
+            !target/debug/build/swarm*
           key: dependencies-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       - run: cargo xtask test ${{ matrix.part }}
       # The names of tests have colons, which those of an artifact's files must not.

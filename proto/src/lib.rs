@@ -21,6 +21,7 @@ pub mod tls;
 /// Messages, clients and servers that are generated from the `.proto` files.
 #[allow(
     clippy::all,
+    clippy::allow_attributes_without_reason,
     clippy::pedantic,
     clippy::wildcard_enum_match_arm,
     clippy::use_self,

@@ -70,7 +70,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
         );
     }
     // Fails only if a provider is installed already, which is as good.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(swarm_http::crypto_provider().install_default());
     old_release::refuse(&options).await?;
     check_kernel(&options)?;
     // Before anything is taken from an agent that runs here.

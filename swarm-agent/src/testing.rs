@@ -82,7 +82,7 @@ pub(crate) fn network(options: &Options) -> Network {
 }
 
 pub(crate) fn parts(dir: &Path) -> Parts {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(swarm_http::crypto_provider().install_default());
     let options = options(dir, &[]);
     Parts {
         facts: HostFacts::read(&options).unwrap(),

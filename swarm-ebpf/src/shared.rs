@@ -217,9 +217,9 @@ macro_rules! shared_maps {
 shared_maps! {
     Array<>: u32, index => *index.borrow();
     PerCpuArray<>: u32, index => *index.borrow();
-    HashMap<K>: K, key => key;
-    LruHashMap<K>: K, key => key;
-    PerCpuHashMap<K>: K, key => key;
+    HashMap<K>: K, key => key.borrow();
+    LruHashMap<K>: K, key => key.borrow();
+    PerCpuHashMap<K>: K, key => key.borrow();
 }
 
 impl<K: Copy + 'static, V: Copy + 'static, const N: usize> SharedMap<Key<K>, V>

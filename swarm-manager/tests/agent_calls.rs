@@ -80,7 +80,7 @@ async fn a_reply_larger_than_a_message_passes_followers_on_both_sides() {
         reply.send(&items).await
     });
     within("the upload", served).await.unwrap();
-    assert!(reply.await.unwrap().unwrap() == items);
+    assert_eq!(reply.await.unwrap().unwrap(), items);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -138,7 +138,7 @@ async fn handshake_fails(addr: &str, shown: &Credentials, ca_pem: &str) -> bool 
     };
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(certs(ca_pem));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(swarm_http::crypto_provider());
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -294,7 +294,7 @@ async fn without_certificate(
 ) -> tokio_rustls::client::TlsStream<TcpStream> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(root.as_bytes()).flatten());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(swarm_http::crypto_provider());
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

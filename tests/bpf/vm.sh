@@ -4,7 +4,7 @@
 #
 # `cargo xtask test kernels` gets kernels and calls this.
 #
-#     tests=$PWD/target/debug/deps/programs-0123456789abcdef
+#     tests=$PWD/target/debug/build/swarm-tests-bpf/HASH/out/programs-HASH
 #     HELPERS=$tests COMMAND="$tests load::" tests/bpf/vm.sh target/kernels/bookworm
 #
 # With ARCH=aarch64 the directory is a whole root of that architecture. FILES is a further tree for the machine, and further arguments are QEMU's.

@@ -29,14 +29,6 @@ pub(crate) fn ebpf_directory() -> PathBuf {
     target().join("ebpf")
 }
 
-/// The linked eBPF object.
-pub(crate) fn ebpf_object() -> PathBuf {
-    ebpf_directory()
-        .join(EBPF_TARGET)
-        .join("ebpf")
-        .join("swarm-ebpf")
-}
-
 /// Tools that are kept beside the build instead of being installed on the machine.
 pub(crate) fn tools() -> PathBuf {
     target().join("tools")

@@ -8,6 +8,6 @@ mod verifier;
 
 pub use self::{
     connection::{Body, Duplex, Sender, Socket, cause, handshake, send, whole},
-    tls::Tls,
+    tls::{Tls, crypto_provider},
     verifier::Verifier,
 };

@@ -57,3 +57,12 @@ fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     let all = all.ok().filter(|all| !all.is_empty());
     all.ok_or_else(|| format!("{what} is not a certificate in PEM"))
 }
+
+/// The cryptography of all TLS in the workspace.
+#[expect(
+    deprecated,
+    reason = "the provider with post-quantum key exchange is a large C library"
+)]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

@@ -6,9 +6,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{
     WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
@@ -98,13 +96,13 @@ impl Verifier {
         Self {
             trust: None,
             name: None,
-            algorithms: ring::default_provider().signature_verification_algorithms,
+            algorithms: crate::crypto_provider().signature_verification_algorithms,
         }
     }
 
     /// The start of a client's configuration. The caller adds the client's certificate, or none.
     pub fn client(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        ClientConfig::builder_with_provider(Arc::new(crate::crypto_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring has cipher suites for the default versions")
             .dangerous()

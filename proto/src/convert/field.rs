@@ -106,7 +106,7 @@ pub enum EmptyIsNone {}
 
 impl<T: Wire<Message: Emptiable>> Field<T::Message, EmptyIsNone> for Option<T> {
     fn to_field(&self) -> T::Message {
-        self.as_ref().map(T::to_wire).unwrap_or_default()
+        self.as_ref().map_or_default(T::to_wire)
     }
 
     fn from_field(message: T::Message) -> Result<Self, ConvertError> {

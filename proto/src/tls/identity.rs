@@ -53,8 +53,7 @@ impl Peer {
         let text = |attribute: Option<&x509_parser::x509::AttributeTypeAndValue<'_>>| {
             attribute
                 .and_then(|found| found.as_str().ok())
-                .map(str::to_owned)
-                .unwrap_or_default()
+                .map_or_default(str::to_owned)
         };
         let name = text(subject.iter_common_name().next());
         let unit = text(subject.iter_organizational_unit().next());

@@ -6,11 +6,7 @@ use rustls::{
     ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, SignatureScheme,
     WantsVerifier,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{
-        CryptoProvider,
-        ring::{self, kx_group},
-        verify_tls12_signature, verify_tls13_signature,
-    },
+    crypto::{CryptoProvider, ring::kx_group, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
 };
 
@@ -49,7 +45,7 @@ pub(super) fn provider() -> &'static Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         Arc::new(CryptoProvider {
             kx_groups: vec![kx_group::X25519, kx_group::SECP256R1],
-            ..ring::default_provider()
+            ..swarm_http::crypto_provider()
         })
     });
     &PROVIDER

@@ -107,10 +107,10 @@ fn build(workspace: &Path) -> Result<PathBuf, String> {
 }
 
 /// `target/ebpf`, which all profiles and targets share. The cargo that runs this script has locked
-/// its own directory, and `OUT_DIR` is `target/[TRIPLE/]PROFILE/build/CRATE/out`.
+/// its own directory, and `OUT_DIR` is `target/[TRIPLE/]PROFILE/build/CRATE/HASH/out`.
 fn target_directory() -> Result<PathBuf, String> {
     let (out, triple) = (variable("OUT_DIR")?, variable("TARGET")?);
-    let target = out.ancestors().skip(4).find(|it| !it.ends_with(&triple));
+    let target = out.ancestors().skip(5).find(|it| !it.ends_with(&triple));
     Ok(target.unwrap_or(&out).join("ebpf"))
 }
 
@@ -123,7 +123,7 @@ fn require_tools() -> Result<(), String> {
     let sysroot = PathBuf::from(String::from_utf8_lossy(&sysroot.stdout).trim());
     let has_source = sysroot.join("lib/rustlib/src/rust/library/core").exists();
     let has_protoc = env::var_os("PROTOC").is_some() || is_on_path("protoc");
-    let linker = "cargo install --locked bpf-linker --version 0.10.3";
+    let linker = "cargo binstall bpf-linker@0.13.0";
     let tools = [
         (is_on_path("bpf-linker"), "bpf-linker", linker),
         (has_source, "rust-src", "rustup component add rust-src"),

@@ -47,10 +47,7 @@ fn reason(error: &DataPathError) -> String {
     } = error
     else {
         let causes = std::iter::successors(error.source(), |it| (*it).source());
-        let errno = causes
-            .last()
-            .map(|it| format!(": {it}"))
-            .unwrap_or_default();
+        let errno = causes.last().map_or_default(|it| format!(": {it}"));
         let text: String = error.to_string().lines().take(1).collect();
         return format!("{}{errno}", text.trim_end_matches(&errno));
     };

@@ -178,7 +178,7 @@ pub trait Executor: ImageStore + fmt::Debug {
     /// The volumes of a plugin that are recorded on this node. Calls no plugin.
     fn volumes_of_plugin(&self, plugin: &str) -> Vec<String> {
         let volumes = self.plugin_volumes();
-        volumes.map(|it| it.of_plugin(plugin)).unwrap_or_default()
+        volumes.map_or_default(|it| it.of_plugin(plugin))
     }
 
     async fn disk_usage(&self) -> Result<DiskUsage, Error>;

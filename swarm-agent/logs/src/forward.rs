@@ -482,12 +482,17 @@ mod tests {
     }
 
     fn server_config(made: &rcgen::CertifiedKey<rcgen::KeyPair>) -> Arc<rustls::ServerConfig> {
-        drop(rustls::crypto::ring::default_provider().install_default());
+        let provider = Arc::new(swarm_http::crypto_provider());
         let mut roots = rustls::RootCertStore::empty();
         roots.add(made.cert.der().clone()).unwrap();
-        let clients = rustls::server::WebPkiClientVerifier::builder(roots.into());
-        let config =
-            rustls::ServerConfig::builder().with_client_cert_verifier(clients.build().unwrap());
+        let clients = rustls::server::WebPkiClientVerifier::builder_with_provider(
+            roots.into(),
+            Arc::clone(&provider),
+        );
+        let config = rustls::ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(clients.build().unwrap());
         let key = made.signing_key.serialize_der().try_into().unwrap();
         Arc::new(
             config

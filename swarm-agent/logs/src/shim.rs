@@ -111,7 +111,7 @@ impl Sink {
             let writer = writer.with_attributes(config.origin.attributes.clone());
             Some(Arc::new(Mutex::new(writer)))
         };
-        let warn = warn_in(files.as_ref().map(Arc::downgrade).unwrap_or_default());
+        let warn = warn_in(files.as_ref().map_or_default(Arc::downgrade));
         let environment = &config.environment;
         let (collector, stop) = if let LogTarget::Collector(target) = &config.target {
             let delivery = collector::start(target, &config.origin, environment, buffer, warn)?;

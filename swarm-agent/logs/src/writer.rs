@@ -50,11 +50,11 @@ impl LogWriter {
         let file = open_append(&path)?;
         let size_bytes = file.metadata()?.len();
         // A power cut may have torn the last record of an earlier run.
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if let Some(offset) = size_bytes.checked_sub(1) {
             File::open(&path)?.read_exact_at(&mut last, offset)?;
         }
-        let buffer = if last == [b'\n'] {
+        let buffer = if last == *b"\n" {
             Vec::new()
         } else {
             vec![b'\n']

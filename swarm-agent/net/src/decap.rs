@@ -108,7 +108,7 @@ impl DecapLinks {
         }
         host.delete_link(DEVICE_NAME).await?;
         let place = Netns::current()?;
-        let device = vxlan::device(DEVICE_NAME, self.port).index(self.device);
+        let device = vxlan::device(DEVICE_NAME, self.port).ifindex(self.device);
         let message = device.setns_by_fd(place.file().as_raw_fd()).build();
         let added = inside.handle().link().add(message).execute().await;
         added.map_err(failed("create vxlan", DEVICE_NAME))?;
@@ -133,11 +133,11 @@ impl DecapLinks {
     /// Makes every address local, so that packets keep their outer headers and none leaves.
     async fn accept_all(self, inside: &Netlink, ifindex: u32) -> Result<(), NetError> {
         let mut route = if self.is_underlay_v6 {
-            RouteMessageBuilder::<Ipv6Addr>::new()
+            RouteMessageBuilder::<Ipv6Addr>::new_static()
                 .output_interface(ifindex)
                 .build()
         } else {
-            RouteMessageBuilder::<Ipv4Addr>::new()
+            RouteMessageBuilder::<Ipv4Addr>::new_static()
                 .output_interface(ifindex)
                 .build()
         };

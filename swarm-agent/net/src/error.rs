@@ -24,7 +24,7 @@ pub enum NetError {
     Netlink {
         action: &'static str,
         object: String,
-        source: rtnetlink::Error,
+        source: Box<rtnetlink::Error>,
     },
     /// The kernel accepted a request, but the object does not exist afterwards.
     #[error("{object} is missing right after it was created")]
@@ -57,10 +57,11 @@ impl NetError {
     /// The kernel's error number in the response to a netlink request, as a positive number.
     pub fn errno(&self) -> Option<i32> {
         match self {
-            Self::Netlink {
-                source: rtnetlink::Error::NetlinkError(message),
-                ..
-            } => Some(message.raw_code().abs()),
+            Self::Netlink { source, .. }
+                if let rtnetlink::Error::NetlinkError(message) = &**source =>
+            {
+                Some(message.code.abs())
+            }
             Self::File { source, .. } | Self::System { source, .. } => source.raw_os_error(),
             Self::Netlink { .. }
             | Self::Vanished { .. }

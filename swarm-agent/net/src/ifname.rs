@@ -4,7 +4,7 @@
 /// the interface. The kernel permits fifteen bytes. The hash is FNV-1a, so that it is the same in
 /// every build.
 pub fn host_ifname(sandbox: &str, ifname: &str) -> String {
-    let bytes = sandbox.bytes().chain([b'/']).chain(ifname.bytes());
+    let bytes = sandbox.bytes().chain(*b"/").chain(ifname.bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
     });

@@ -128,7 +128,7 @@ impl ProbeNamespace {
 }
 
 async fn set_up(netlink: &Netlink, link: &Link, mac: Mac) -> Result<(), NetError> {
-    let change = LinkUnspec::new_with_index(link.index).address(mac.0.to_vec());
+    let change = LinkUnspec::new_with_ifindex(link.index).address(mac.0.to_vec());
     let change = change.arp(false).up().build();
     let changed = netlink.handle().link().change(change).execute().await;
     changed.map_err(failed("set up link", &link.name))
@@ -139,7 +139,7 @@ async fn add_route(
     (to, prefix_len): (Ipv4Addr, u8),
     link: &Link,
 ) -> Result<(), NetError> {
-    let route = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(to, prefix_len);
+    let route = RouteMessageBuilder::<Ipv4Addr>::new_static().destination_prefix(to, prefix_len);
     let route = route.output_interface(link.index).build();
     let added = netlink.handle().route().add(route).execute().await;
     added.map_err(failed("add route to", to))

@@ -10,10 +10,7 @@ use std::{
 };
 
 use rcgen::CertifiedKey;
-use rustls::{
-    RootCertStore, ServerConfig, crypto::ring, pki_types::PrivateKeyDer,
-    server::WebPkiClientVerifier,
-};
+use rustls::{RootCertStore, ServerConfig, pki_types::PrivateKeyDer, server::WebPkiClientVerifier};
 use serde_json::{Value, json};
 use swarm_agent_plugin::{Directories, Error, Kind, Managed, PathMap, Plugins, Propagated};
 use swarm_testkit::{
@@ -289,7 +286,7 @@ async fn serve_tls(
     client: &rcgen::Certificate,
     socket: PathBuf,
 ) -> u16 {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(swarm_http::crypto_provider());
     let mut roots = RootCertStore::empty();
     roots.add(client.der().clone()).unwrap();
     let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));

@@ -400,7 +400,7 @@ mod tests {
     }
 
     fn certificates(options: &Options) -> Arc<Certificates> {
-        drop(rustls::crypto::ring::default_provider().install_default());
+        drop(swarm_http::crypto_provider().install_default());
         std::fs::create_dir_all(options.certificates_dir()).unwrap();
         let key = NodeKey::new(options.certificates_dir());
         let credentials = testing::credentials(Role::Manager, testing::FUTURE);
@@ -439,7 +439,7 @@ mod tests {
     /// Locking the swarm seals a key that was on disk unsealed until then.
     #[tokio::test]
     async fn a_key_that_was_on_disk_unsealed_is_replaced_after_it_is_sealed() {
-        drop(rustls::crypto::ring::default_provider().install_default());
+        drop(swarm_http::crypto_provider().install_default());
         let dir = tempfile::tempdir().unwrap();
         let options = testing::options(dir.path(), &[]);
         std::fs::create_dir_all(options.certificates_dir()).unwrap();

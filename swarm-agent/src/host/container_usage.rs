@@ -173,7 +173,7 @@ pub(crate) fn read_usage(id: &str, pid: u32) -> ResourceUsage {
     let devices = InterfaceDeviceStatus::from_file(format!("/proc/{pid}/net/dev"));
 
     ResourceUsage {
-        networks: devices.map(interfaces).unwrap_or_default(),
+        networks: devices.map_or_default(interfaces),
         ..cgroups.usage(host_ticks, host_memory_bytes)
     }
 }
@@ -210,7 +210,7 @@ fn disks(text: &str, unit: &str) -> Vec<DiskCounter> {
             continue; // the total of version 1
         };
         let words: Vec<&str> = rest.split([' ', '=']).collect();
-        for pair in words.chunks_exact(2) {
+        for pair in words.as_chunks::<2>().0 {
             let op = match pair[0].strip_suffix(unit).unwrap_or(pair[0]) {
                 "Read" | "r" => "read",
                 "Write" | "w" => "write",

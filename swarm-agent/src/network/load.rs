@@ -82,7 +82,7 @@ impl Network {
         let decapsulator = self
             .create_decapsulator(own, node.filter(|_| vxlan.is_some()))
             .await;
-        let links = decapsulator.as_ref().map(|it| it.links).unwrap_or_default();
+        let links = decapsulator.as_ref().map_or_default(|it| it.links);
         let network = rules::read(netlink, own).await?;
         let config = self.config(programs(own, node, vxlan, links)?, &network);
         plane.load(config, self.facts(node, network)).await?;
@@ -167,7 +167,7 @@ impl Network {
 
     fn facts(&self, node: Option<&NodeState>, network: HostNetwork) -> LocalFacts {
         LocalFacts {
-            node: node.map(|node| node.node_id.clone()).unwrap_or_default(),
+            node: node.map_or_default(|node| node.node_id.clone()),
             network,
             interfaces: Vec::new(),
             secure: BTreeMap::new(),

@@ -116,7 +116,7 @@ pub(crate) fn name_table(names: TaskNames) -> NameTable {
         preferred: records(names.preferred),
         networks: networks.collect(),
         is_confined: names.is_confined,
-        service: names.service.map(|it| it.to_string()).unwrap_or_default(),
+        service: names.service.map_or_default(|it| it.to_string()),
         search: names.search,
     }
 }

@@ -22,3 +22,4 @@ pub mod programs;
 
 pub use aya_ebpf_macros as macros;
 pub use packet::{Copied, Frame, Outcome, run};
+pub use programs::EbpfContext;

@@ -13,6 +13,7 @@ pub fn global(symbol: TokenStream, item: TokenStream) -> TokenStream {
         vis,
         sig,
         block,
+        ..
     } = parse_macro_input!(item as ItemFn);
     let (name, inputs) = (&sig.ident, &sig.inputs);
     let symbol = symbol.unwrap_or_else(|| name.clone());

@@ -76,8 +76,8 @@ fn copy(packet: Packet, program: u32, when: u32, snap_len: u32) -> bool {
         return false;
     };
     // No packet is empty. Linux 6.1 believes that only of a number that cannot be 0 or too large
-    // whatever the length is.
-    let copied = ((black_box(wanted).wrapping_sub(1) & (room - 1)) + 1) as u32;
+    // whatever the length is. The compiler would leave bits above the 32nd in a mask that it sees.
+    let copied = ((black_box(wanted).wrapping_sub(1) & black_box(room - 1)) + 1) as u32;
     let header = record.as_mut_ptr();
     let bytes = header.wrapping_add(size_of::<Frame>()).cast();
     // SAFETY: a valid context; there is room for so many bytes.

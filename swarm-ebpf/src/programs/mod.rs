@@ -1,4 +1,8 @@
 //! The entry points: one hook per file.
+#![expect(
+    clippy::not_unsafe_ptr_arg_deref,
+    reason = "`#[classifier]` makes such functions, whose argument is the kernel's"
+)]
 
 mod connect;
 mod getpeername;

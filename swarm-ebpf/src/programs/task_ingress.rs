@@ -17,6 +17,7 @@
 //! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to
 //!   the node's own addresses and 172.17.0.1 too.
 
+use aya_ebpf::EbpfContext as _;
 use aya_ebpf::bindings::tcx_action_base::TCX_DROP;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
@@ -43,7 +44,7 @@ use crate::{flow_cache, ip, maps, multicast, policy, socket_lb};
 #[classifier]
 #[inline(always)]
 pub fn tc_task_ingress(context: TcContext) -> i32 {
-    let packet = Packet::new(context.skb.skb);
+    let packet = Packet::new(context.as_ptr().cast());
     // SAFETY: the only call of this packet program.
     let Some(cx) = (unsafe { maps::begin_packet() }) else {
         return TCX_DROP;

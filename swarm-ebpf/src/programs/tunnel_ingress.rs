@@ -1,6 +1,7 @@
 //! What arrives through an interface without Ethernet, such as a VPN's, gets an Ethernet header.
 //! `tc_underlay_ingress` comes after this program.
 
+use aya_ebpf::EbpfContext as _;
 use aya_ebpf::bindings::tcx_action_base::TCX_NEXT;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
@@ -16,7 +17,7 @@ use crate::{config, maps, policy};
 #[classifier]
 #[inline(always)]
 pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
-    let packet = Packet::new(context.skb.skb);
+    let packet = Packet::new(context.as_ptr().cast());
 
     // SAFETY: the only call of this packet program.
     let begin = || unsafe { maps::begin_packet() };

@@ -177,9 +177,11 @@ pub fn resolve(
     route.ifindex = params.ifindex;
     route.has_macs = needs_macs.into();
     if needs_macs {
+        // SAFETY: every content is valid.
+        let macs = unsafe { &params.__bindgen_anon_6.__bindgen_anon_2 };
         route.ethernet = EthHdr {
-            dst: params.dmac,
-            src: params.smac,
+            dst: macs.dmac,
+            src: macs.smac,
             ether_type_be: ip::ether_type_be(is_v6),
         };
     }

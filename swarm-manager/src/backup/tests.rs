@@ -57,7 +57,7 @@ fn a_backup_has_every_object_and_opens_only_with_its_key() {
     let store = large();
     let bytes = encoded_parts(&store).concat();
     let read = file::read(bytes.as_slice(), &key(1)).unwrap();
-    assert!(objects(&read) == objects(&store));
+    assert_eq!(objects(&read), objects(&store));
     assert!(!String::from_utf8_lossy(&bytes).contains("confidential"));
     let refused = file::read(bytes.as_slice(), &key(2)).unwrap_err();
     assert_eq!(

@@ -127,7 +127,7 @@ mod tests {
             rotation: None,
         };
         let mut rng = SystemRandom;
-        assert!(rng.below(1) == 0);
+        assert_eq!(rng.below(1), 0);
         let subject = NodeSubject {
             node: NodeId::random(&mut rng),
             role: Role::Manager,

@@ -35,7 +35,7 @@ pub(crate) fn sign_user(
     let params = leaf_params(Vec::new(), USER_CERTIFICATE_LIFETIME)?;
     let usage = ExtendedKeyUsagePurpose::ClientAuth;
     let certificate = sign(root, csr_pem, params, &user.name, usage)?;
-    let fingerprint = format!("{:x}", Sha256::digest(certificate.der()));
+    let fingerprint = hex::encode(Sha256::digest(certificate.der()));
     Ok((certificate.pem(), fingerprint))
 }
 

@@ -126,7 +126,7 @@ fn wanted(raft: &RaftNode) -> Wanted {
         lock: cluster.lock.clone(),
         level: cluster.feature_level,
     };
-    store.cluster().map(of).unwrap_or_default()
+    store.cluster().map_or_default(of)
 }
 
 /// Returns when the key file should contain something other than `seen`.

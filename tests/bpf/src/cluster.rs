@@ -3,8 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result};
-use aya::programs::LinkOrder;
-use aya::programs::tc::{self, NlOptions, SchedClassifier, TcAttachOptions, TcAttachType};
+use aya::programs::tc::{self, SchedClassifier, TcAttachType};
 use aya::util::KernelVersion;
 use swarm_abi::Addr;
 use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
@@ -283,16 +282,12 @@ fn node(
 /// Attaches a program to the ingress hook of an interface in the calling thread's namespace.
 pub fn attach(fixture: &mut Fixture, name: &str, ifindex: u32) -> Result<()> {
     let interface = nix::net::if_::if_indextoname(ifindex)?;
-    let interface = interface.to_str()?;
     let program: &mut SchedClassifier = fixture.program(name)?.try_into()?;
-    let options = if KernelVersion::current()? >= TCX {
-        TcAttachOptions::TcxOrder(LinkOrder::default())
-    } else {
-        tc::qdisc_add_clsact(interface)?;
-        TcAttachOptions::Netlink(NlOptions::default())
-    };
+    if KernelVersion::current()? < TCX {
+        tc::qdisc_add_clsact(&interface)?;
+    }
     program
-        .attach_with_options(interface, TcAttachType::Ingress, options)
-        .with_context(|| format!("{name} at {interface}"))?;
+        .attach(&interface, TcAttachType::Ingress)
+        .with_context(|| format!("{name} at {interface:?}"))?;
     Ok(())
 }

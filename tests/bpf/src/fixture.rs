@@ -74,7 +74,7 @@ impl Maps for Fixture {
         if let Some(Map::LpmTrie(trie)) = self.ebpf.map(name) {
             // The system call is the same, and these keys begin with their prefix length.
             let data = MapData::from_fd(trie.fd().as_fd().try_clone_to_owned()?)?;
-            HashMap::try_from(Map::HashMap(data))?.insert(key, value, 0)?;
+            HashMap::try_from(Map::HashMap(data))?.insert(&key, &value, 0)?;
             return self.raise_generation();
         }
         Self::put(self, name, key, value)
@@ -94,7 +94,7 @@ impl Fixture {
             .load(OBJECT)?;
         link_tables(&ebpf)?;
         let layout = ebpf.map_mut(names::FLOW_LAYOUT).context("no layout")?;
-        Array::try_from(layout)?.set(0, config.flows, 0)?;
+        Array::try_from(layout)?.set(0, &config.flows, 0)?;
         let descriptor =
             |name| -> Result<_> { Ok(map_data(&ebpf, name)?.fd().as_fd().try_clone_to_owned()?) };
         let flows = FlowTable::new(
@@ -143,7 +143,7 @@ impl Fixture {
         let (flips, flags) = (meta.flips + 2, meta.flags | Meta::NO_IPSEC);
         Ok(array.set(
             0,
-            Meta {
+            &Meta {
                 flips,
                 flags,
                 ..meta
@@ -173,7 +173,7 @@ impl Fixture {
     /// Writes one entry.
     pub fn put<K: Pod, V: Pod>(&mut self, name: &str, key: K, value: V) -> Result<()> {
         self.map(name)?
-            .insert(key, value, 0)
+            .insert(&key, &value, 0)
             .with_context(|| format!("map {name}"))
     }
 
@@ -191,8 +191,8 @@ impl Fixture {
     pub fn set_on_each_cpu<V: Pod>(&mut self, name: &str, index: u32, value: V) -> Result<()> {
         let values = PerCpuValues::try_from(vec![
             value;
-            aya::util::nr_cpus()
-                .map_err(|(_, error)| error)?
+            aya::util::nr_cpus().map_err(|(_, error)| error)?.get()
+                as usize
         ])?;
         let map = self
             .ebpf
@@ -208,7 +208,7 @@ impl Fixture {
         let mut published = self.map::<PublishedKey, PublishedValue>(names::PUBLISHED)?;
         let mut value = published.get(&key, 0)?;
         value.allow_list = LIST;
-        published.insert(key, value, 0)?;
+        published.insert(&key, &value, 0)?;
         let map = self.ebpf.map_mut(names::ALLOWED).context("no allowed")?;
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
         let present: Vec<_> = allowed.keys().collect::<Result<_, _>>()?;
@@ -218,7 +218,7 @@ impl Fixture {
         for (first, prefix_len) in sources {
             let subnet = AllowedKey::subnet(LIST, swarm_abi::Addr::v4(*first), *prefix_len);
             let entry = Key::new(subnet.prefix_len, subnet.client);
-            allowed.insert(&entry, AllowedValue::default(), 0)?;
+            allowed.insert(&entry, &AllowedValue::default(), 0)?;
         }
         Ok(())
     }
@@ -251,7 +251,7 @@ impl Fixture {
         let map = self.ebpf.map_mut(names::ALLOWED).context("no allowed")?;
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
         let entry = Key::new(subnet.prefix_len, subnet.client);
-        allowed.insert(&entry, AllowedValue::default(), 0)?;
+        allowed.insert(&entry, &AllowedValue::default(), 0)?;
         self.raise_generation()
     }
 
@@ -261,7 +261,7 @@ impl Fixture {
         let mut nodes: LpmTrie<_, [u8; size_of::<NodePort>()], NodeValue> = LpmTrie::try_from(map)?;
         let mut at = [0; size_of::<NodePort>()];
         at[..16].copy_from_slice(&std::net::Ipv4Addr::from(address).to_ipv6_mapped().octets());
-        Ok(nodes.insert(&Key::new(NodePort::ADDR_BITS, at), NodeValue::default(), 0)?)
+        Ok(nodes.insert(&Key::new(NodePort::ADDR_BITS, at), &NodeValue::default(), 0)?)
     }
 
     /// Marks the endpoint behind an interface as one that has sent to a VIP.
@@ -271,7 +271,7 @@ impl Fixture {
             .map_mut(names::VIP_CLIENTS)
             .context("no vip_clients")?;
         let mut clients: Array<_, VipClient> = Array::try_from(map)?;
-        Ok(clients.set(vip_client(ifindex), VipClient { used: 1 }, 0)?)
+        Ok(clients.set(vip_client(ifindex), &VipClient { used: 1 }, 0)?)
     }
 
     /// A hash map for another thread, which changes it while programs run.

@@ -37,7 +37,7 @@ pub fn receive(netns: &Netns, interface: &str, action: Always) -> Result<Xdp> {
 /// Attaches an XDP program to an interface.
 pub fn attach(netns: &Netns, interface: &str, program: &mut Xdp) -> Result<XdpLinkId> {
     let ifindex = netns.ifindex(interface)?;
-    netns.run(|| Ok(program.attach_to_if_index(ifindex, XdpMode::Driver)?))
+    netns.run(|| Ok(program.attach(ifindex, XdpMode::Driver)?))
 }
 
 /// Sends `count` frames through an interface, the given ones in turn. Gives the time that each

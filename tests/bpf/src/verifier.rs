@@ -96,8 +96,8 @@ pub fn stats(bytes: &[u8], maps: &Ebpf) -> Result<BTreeMap<String, Stats>> {
 }
 
 fn load_btf(object: &mut Object) -> Result<OwnedFd> {
-    let features = aya::features().btf().context("the kernel has no BTF")?;
-    let btf = object.fixup_and_sanitize_btf(features)?;
+    let is_supported = |feature| aya::sys::is_btf_feature_supported(feature).unwrap_or(false);
+    let btf = object.fixup_and_sanitize_btf(|| Some(is_supported))?;
     let bytes = btf.context("the object has no BTF")?.to_bytes();
     let mut attr = zeroed_attr();
     attr.__bindgen_anon_7.btf = bytes.as_ptr() as u64;

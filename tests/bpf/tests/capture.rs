@@ -49,7 +49,7 @@ impl Capture {
     }
 
     fn frames(&mut self, traced: Traced, packet: &[u8], times: usize) -> Vec<Vec<u8>> {
-        self.traced.set(0, traced, 0).unwrap();
+        self.traced.set(0, &traced, 0).unwrap();
         for _ in 0..times {
             self.bench
                 .fixture

@@ -226,12 +226,12 @@ fn a_client_stays_with_one_backend_where_the_service_wants_it() {
     let service: ServiceValue = services.get(&vip, 0).unwrap();
     let flags = CLIENT_AFFINITY;
     services
-        .insert(vip, ServiceValue { flags, ..service }, 0)
+        .insert(&vip, &ServiceValue { flags, ..service }, 0)
         .unwrap();
     let mut published = underlay.fixture.map(names::PUBLISHED).unwrap();
     let port: PublishedValue = published.get(&PORT, 0).unwrap();
     published
-        .insert(PORT, PublishedValue { flags, ..port }, 0)
+        .insert(&PORT, &PublishedValue { flags, ..port }, 0)
         .unwrap();
     // Other ports than before: those flows keep their backends.
     let later = |packet: &dyn Fn(u16) -> Ip, bench: &mut Bench| {
@@ -331,7 +331,7 @@ fn with_dsr_the_backend_node_replies_to_clients_directly() {
         let value = published.get(&PORT, 0).unwrap();
         let flags = DSR;
         published
-            .insert(PORT, PublishedValue { flags, ..value }, 0)
+            .insert(&PORT, &PublishedValue { flags, ..value }, 0)
             .unwrap();
     }
     let server = listen(&cluster.far, TARGET).unwrap();

@@ -38,7 +38,7 @@ pub(crate) fn cluster(label: &str) -> Cluster {
     // that the node sends.
     for (netns, interface) in [(&cluster.a, "under0"), (&cluster.bridge, "to-a")] {
         let ifindex = netns.ifindex(interface).unwrap();
-        let attach = || Ok(program.attach_to_if_index(ifindex, XdpMode::Driver)?);
+        let attach = || Ok(program.attach(ifindex, XdpMode::Driver)?);
         netns.run(attach).unwrap();
     }
     cluster
@@ -271,7 +271,7 @@ fn dsr_works_after_the_fast_path_too() {
     let mut ports = (cluster.node_a.map::<_, PublishedValue>(names::PUBLISHED)).unwrap();
     let mut value = ports.get(&port, 0).unwrap();
     value.flags |= DSR;
-    ports.insert(port, value, 0).unwrap();
+    ports.insert(&port, &value, 0).unwrap();
     let listener = listen(&cluster.far, TARGET).unwrap();
     let opened = Connection::open(&cluster.client, 0, at(NODE_A, PUBLISHED), &listener);
     let mut connection = opened.unwrap();

@@ -1,12 +1,6 @@
 //! The end-to-end tests, one test binary with a directory per subject: a second binary would only
 //! take longer to link.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test fails by panicking"
-)]
-
 mod background;
 mod cli;
 mod clients;

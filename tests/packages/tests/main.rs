@@ -1,8 +1,6 @@
 //! The packages that `cargo xtask test` has made, installed by dpkg, rpm and `install.sh` into
 //! throw-away roots. What systemd makes of their calls is tested in virtual machines.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod contents;
 mod docker;
 mod root;

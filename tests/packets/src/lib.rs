@@ -5,8 +5,6 @@
 //! cluster, and checks each packet against rules that hold whatever happens. [`packet`] builds
 //! packets and [`world`] fills maps, for the tests in the kernel (`tests/bpf`) as well.
 
-#![expect(clippy::panic, reason = "a test fails by panicking")]
-
 pub mod cluster;
 pub mod conversations;
 pub mod dual_stack;

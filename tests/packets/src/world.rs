@@ -16,9 +16,8 @@ use swarm_abi::config::Config;
 use swarm_abi::mac;
 use swarm_abi::maps::{
     BackendKey, BackendValue, ENDPOINT_HOST, EndpointKey, EndpointValue, FIRST_PARTY, INGRESS_VNI,
-    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey,
-    MaglevTable, PARTY_NODE, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey,
-    ServiceValue, names,
+    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable,
+    PARTY_NODE, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, names,
 };
 
 use crate::maps::Maps;
@@ -268,8 +267,8 @@ pub fn publish(maps: &mut impl Maps, service: u32, backends: &[u32]) -> Result<(
 /// A table whose slots name the backends in turn.
 pub fn table(maps: &mut impl Maps, service: u32, backends: &[u32]) -> Result<()> {
     let mut table = MaglevTable::default();
-    for slot in 0..MAGLEV_SIZE {
-        table.backends[slot] = backends
+    for (slot, backend) in table.backends.iter_mut().enumerate() {
+        *backend = backends
             .get(slot % backends.len().max(1))
             .copied()
             .unwrap_or(0);

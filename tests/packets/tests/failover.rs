@@ -1,9 +1,5 @@
 //! SYNs to a service with one task on each node, of which one refuses or is lost: on every route that
 //! translates packets, in both families.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

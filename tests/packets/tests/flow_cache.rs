@@ -1,8 +1,4 @@
 //! The flow cache over time: from a connection's handshake on, and through its silences.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use swarm_abi::Addr;
 use swarm_abi::maps::{ENCRYPTED, EndpointValue, PeerKey, PeerValue, names};

@@ -107,7 +107,6 @@ fn a_flood_evicts_no_established_flow_and_none_of_another_kind() {
 }
 
 /// Gives the cluster IPv6 and these policies.
-#[expect(clippy::unwrap_used, reason = "a failure ends the test")]
 fn enforce(cluster: &mut Cluster, policies: Policies) {
     let setup = DualStack {
         policies,

@@ -1,8 +1,4 @@
 //! The traffic matrix: known traffic gives exactly its edges, as the sum over both nodes.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::net::Ipv4Addr;
 

@@ -1,9 +1,5 @@
 //! UDP flows of a stopping task, on every route that translates packets: in both families, with the
 //! task on the client's node and on the other.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

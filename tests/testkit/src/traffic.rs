@@ -107,7 +107,7 @@ fn send(stream: &mut TcpStream, bytes: u64, hashed: bool) -> anyhow::Result<Vec<
         let size = usize::try_from(left).map_or(CHUNK, |left| left.min(CHUNK));
         if hashed {
             // Every chunk differs, so one that is lost, doubled or moved shows.
-            for (offset, word) in chunk.chunks_exact_mut(8).enumerate() {
+            for (offset, word) in chunk.as_chunks_mut::<8>().0.iter_mut().enumerate() {
                 let value = (round << 20) ^ (offset as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
                 word.copy_from_slice(&value.to_le_bytes());
             }

@@ -1,7 +1,5 @@
 //! A lab without agents: its parts work, and nothing of it is left after it was dropped.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     fs,
     net::SocketAddr,

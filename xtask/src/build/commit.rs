@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 use anyhow::Context as _;
 
 use super::{Binaries, Compiler};
-use crate::{phase::phase, process, workspace};
+use crate::{phase::phase, process, setup::toolchain::Toolchain, workspace};
 
 /// Builds the binaries of a git revision, unless they are built.
 pub(crate) fn build(revision: &str, by: Compiler) -> anyhow::Result<Binaries> {
@@ -24,8 +24,8 @@ fn build_tree(tree: &str, by: Compiler, directory: &Path, kept: &Path) -> anyhow
     // so it would take this commit's artifacts for ours, and the benchmark would compare equals.
     let (source, target) = (directory.join("source"), directory.join("target"));
     unpack(tree, &source)?;
-    let mut cargo = process::cargo();
-    cargo.current_dir(&source).args(["xtask", "build"]);
+    let mut cargo = Toolchain::Of(&source).command("cargo");
+    cargo.args(["xtask", "build"]);
     cargo.args(by.flag());
     cargo.env("CARGO_TARGET_DIR", &target);
     process::run(cargo.env_remove("SWARM_EBPF_OBJECT"))?;

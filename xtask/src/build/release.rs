@@ -1,10 +1,9 @@
-//! The binaries of an earlier release, for the tests of upgrades: built once from its source and
-//! its lock file, and kept. Unchanged dependencies are shared with the ordinary build.
+//! The binaries of an earlier release, for the tests of upgrades: built once from its source, with
+//! its lock file and its toolchain, and kept.
 
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use anyhow::Context as _;
@@ -14,7 +13,7 @@ use crate::{
     ebpf,
     phase::phase,
     process,
-    setup::machine,
+    setup::{machine, toolchain},
     workspace,
 };
 
@@ -26,6 +25,11 @@ fn cache() -> PathBuf {
     } else {
         workspace::target().join("releases")
     }
+}
+
+/// The target directory of all releases, which share most of their dependencies.
+fn target() -> PathBuf {
+    workspace::target().join("releases/build")
 }
 
 /// The newest version in `tests/releases`.
@@ -54,7 +58,7 @@ pub(crate) fn locate(version: &str) -> anyhow::Result<(String, PathBuf)> {
     Ok((tree.to_owned(), kept))
 }
 
-/// Builds them, or finds them built. That overwrites today's binaries, so build those afterwards.
+/// Builds them, or finds them built.
 pub(crate) fn build(version: &str) -> anyhow::Result<Binaries> {
     let (tree, kept) = locate(version)?;
     if !kept.exists() {
@@ -62,7 +66,7 @@ pub(crate) fn build(version: &str) -> anyhow::Result<Binaries> {
         let source = workspace::root().join("target/releases").join(version);
         commit::unpack(&tree, &source)?;
         phase(&format!("release {version}"), || compile(&source))?;
-        Binaries::in_directory(&workspace::target().join("debug")).copy_to(&kept)?;
+        Binaries::in_directory(&target().join("debug")).copy_to(&kept)?;
         let mut chmod = process::command("chmod");
         chmod.arg("a+rx").args(kept.ancestors().take(3));
         let binaries = Binaries::in_directory(&kept);
@@ -73,17 +77,24 @@ pub(crate) fn build(version: &str) -> anyhow::Result<Binaries> {
 }
 
 fn compile(source: &Path) -> anyhow::Result<()> {
-    let there = |cargo: &mut Command| {
-        cargo.current_dir(source).arg("--locked");
-        process::run(cargo.env("CARGO_TARGET_DIR", workspace::target()))
-    };
-    let mut binaries = process::cargo();
-    binaries.args(["build", "--package=swarm-manager", "--package=swarm-agent"]);
+    let cargo = toolchain::for_release(source)?;
+    let mut binaries = cargo();
+    binaries.env("CARGO_TARGET_DIR", target());
+    binaries.args([
+        "build",
+        "--locked",
+        "--package=swarm-manager",
+        "--package=swarm-agent",
+    ]);
     // A release with this script builds its own eBPF object. Without the script's flags, a program
     // of 0.4.0 has 65 maps, one more than Debian's kernels load.
     if !source.join("swarm-agent/datapath/build/main.rs").exists() {
-        there(&mut ebpf::cargo("build"))?;
-        binaries.env("SWARM_EBPF_OBJECT", workspace::ebpf_object());
+        let directory = target().join("ebpf");
+        process::run(ebpf::for_bpf(cargo(), "build", &directory).arg("--locked"))?;
+        let object = directory
+            .join(workspace::EBPF_TARGET)
+            .join("ebpf/swarm-ebpf");
+        binaries.env("SWARM_EBPF_OBJECT", object);
     }
-    there(&mut binaries)
+    process::run(&mut binaries)
 }

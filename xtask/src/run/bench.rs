@@ -256,7 +256,7 @@ mod tests {
         ] {
             let against: Vec<_> = against.iter().copied().map(str::to_owned).collect();
             let error = check_against(name, &against).err();
-            assert_eq!(error.map(|it| it.to_string()).unwrap_or_default(), refusal);
+            assert_eq!(error.map_or_default(|it| it.to_string()), refusal);
         }
     }
 

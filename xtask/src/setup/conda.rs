@@ -11,7 +11,7 @@ use crate::{process, workspace};
 /// A package, its version, its binary, and the name under which that is on the search path.
 pub(super) type Package = [&'static str; 4];
 
-pub(super) const NODE: Package = ["nodejs", "22.21.1", "node", "node"];
+pub(super) const NODE: Package = ["nodejs", "26.10.0", "node", "node"];
 
 #[rustfmt::skip]
 const TOOLS: &[(Need, Package)] = &[

@@ -16,6 +16,7 @@ mod python;
 mod rust_src;
 mod stale_policy;
 pub(crate) mod third_party;
+pub(crate) mod toolchain;
 mod unpacked;
 
 use std::thread;
@@ -105,7 +106,7 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
     conda::ensure(needs)?;
     for need in needs {
         match need {
-            Need::Build => rust_src::ensure()?,
+            Need::Build => rust_src::ensure(toolchain::Toolchain::Own)?,
             Need::Page => page::ensure()?,
             Need::Lab => bpftool::ensure()?,
             Need::ThirdParty => {

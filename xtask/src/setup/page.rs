@@ -5,11 +5,11 @@ use std::{fs, path::PathBuf, process::Command};
 
 use anyhow::ensure;
 
-use super::{apt, conda, machine};
+use super::conda;
 use crate::{process, workspace};
 
-/// That of Debian 12 and Ubuntu 24.04.
-const OLDEST_NODE: u32 = 18;
+/// The major version that `swarm-ui/package.json` requires.
+const OLDEST_NODE: u32 = 26;
 const LOCK: &str = "package-lock.json";
 
 /// The page's source.
@@ -36,18 +36,11 @@ fn ensure_node() -> anyhow::Result<()> {
     if has_node() {
         return Ok(());
     }
-    if conda::is_available() {
-        return conda::fetch(conda::NODE);
-    }
-    if machine::is_root() && process::find("apt-get").is_some() {
-        println!("installing nodejs and npm, for the web page");
-        apt::install(&["nodejs", "npm"])?;
-    }
     ensure!(
-        has_node(),
+        conda::is_available(),
         "the web page needs Node.js {OLDEST_NODE} or later with npm: install them, or micromamba, with which set-up fetches them"
     );
-    Ok(())
+    conda::fetch(conda::NODE)
 }
 
 pub(crate) fn ensure() -> anyhow::Result<()> {

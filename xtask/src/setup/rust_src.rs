@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 
-use super::apt::PrivateSource;
+use super::{apt::PrivateSource, toolchain::Toolchain};
 use crate::{process, workspace};
 
 /// A file that is there when the source is.
@@ -18,17 +18,16 @@ const MARKER: &str = "library/core/src/lib.rs";
 /// Suites that carry recent `rust-src` packages.
 const SUITES: &[&str] = &["trixie-backports", "sid"];
 
-pub(super) fn ensure() -> anyhow::Result<()> {
-    let sysroot = process::output(process::command("rustc").args(["--print", "sysroot"]))?;
-    let directory = Path::new(sysroot.trim()).join("lib/rustlib/src/rust");
+pub(super) fn ensure(toolchain: Toolchain<'_>) -> anyhow::Result<()> {
+    let directory = toolchain.sysroot()?.join("lib/rustlib/src/rust");
     if directory.join(MARKER).exists() {
         return Ok(());
     }
-    let version = compiler_version()?;
+    let version = toolchain.version()?;
     println!("installing the source of Rust's core library {version} (for the eBPF target)");
     let mut refused = Vec::new();
     for (name, fetch) in SOURCES {
-        match fetch(&version, &directory) {
+        match fetch(toolchain, &directory) {
             Ok(()) if directory.join(MARKER).exists() => {
                 println!("  from {name}");
                 return Ok(());
@@ -59,8 +58,8 @@ pub(super) fn ensure_arm64() -> anyhow::Result<()> {
     process::output(process::command("rustup").args(add)).map(drop)
 }
 
-/// Puts the source of a version into a directory.
-type Source = fn(&str, &Path) -> anyhow::Result<()>;
+/// Puts the source of a toolchain into a directory.
+type Source = fn(Toolchain<'_>, &Path) -> anyhow::Result<()>;
 
 const SOURCES: &[(&str, Source)] = &[
     ("rustup", from_rustup),
@@ -68,16 +67,22 @@ const SOURCES: &[(&str, Source)] = &[
     ("the copy beside", from_copy_beside),
 ];
 
-fn from_rustup(_version: &str, _directory: &Path) -> anyhow::Result<()> {
-    process::output(process::command("rustup").args(["component", "add", "rust-src"])).map(drop)
+fn from_rustup(toolchain: Toolchain<'_>, _directory: &Path) -> anyhow::Result<()> {
+    process::output(
+        toolchain
+            .command("rustup")
+            .args(["component", "add", "rust-src"]),
+    )
+    .map(drop)
 }
 
-fn from_debian(version: &str, directory: &Path) -> anyhow::Result<()> {
+fn from_debian(toolchain: Toolchain<'_>, directory: &Path) -> anyhow::Result<()> {
+    let version = toolchain.version()?;
     let temporary = Temporary::new()?;
     for suite in SUITES {
         let source = PrivateSource::open(suite)?;
         let offered = source.versions("rust-src")?;
-        let Some(found) = offered.iter().find(|offer| is_version(offer, version)) else {
+        let Some(found) = offered.iter().find(|offer| is_version(offer, &version)) else {
             continue;
         };
         source.unpack("rust-src", found, &temporary.0)?;
@@ -87,7 +92,8 @@ fn from_debian(version: &str, directory: &Path) -> anyhow::Result<()> {
     bail!("no rust-src {version} in {}", SUITES.join(", "))
 }
 
-fn from_copy_beside(version: &str, directory: &Path) -> anyhow::Result<()> {
+fn from_copy_beside(toolchain: Toolchain<'_>, directory: &Path) -> anyhow::Result<()> {
+    let version = toolchain.version()?;
     let beside = workspace::root()
         .parent()
         .context("the checkout has no parent directory")?;
@@ -110,15 +116,6 @@ fn copy_library(library: &Path, directory: &Path) -> anyhow::Result<()> {
             .arg(directory),
     )
     .map(drop)
-}
-
-fn compiler_version() -> anyhow::Result<String> {
-    let text = process::output(process::command("rustc").arg("--version"))?;
-    let version = text
-        .split_whitespace()
-        .nth(1)
-        .context("rustc names no version")?;
-    Ok(version.to_owned())
 }
 
 /// Whether a Debian version is a packaging of this upstream version.

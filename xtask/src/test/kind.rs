@@ -92,7 +92,7 @@ impl Kind {
 
     pub(super) fn name(self) -> String {
         let value = self.to_possible_value();
-        value.map(|it| it.get_name().to_owned()).unwrap_or_default()
+        value.map_or_default(|it| it.get_name().to_owned())
     }
 
     /// Whether the test binaries of a crate are built for it.

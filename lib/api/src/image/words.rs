@@ -88,7 +88,7 @@ fn variable(
     let word = until(chars, env, |next| next == '}', depth + 1)?;
     match (modifier, chars.next()) {
         (Some('-'), Some(_)) => Ok(value.map_or(word, str::to_owned)),
-        (Some('+'), Some(_)) => Ok(value.map(|_| word).unwrap_or_default()),
+        (Some('+'), Some(_)) => Ok(value.map_or_default(|_| word)),
         (Some(other), Some(_)) => Err(format!("unsupported modifier ({other}) in substitution")),
         _ => Err("syntax error: missing '}'".to_owned()),
     }

@@ -110,8 +110,8 @@ fn entry<A: Display>(
     let reserved = reserved.into_iter().flatten();
     IpamConfig {
         subnet: subnet.to_string(),
-        ip_range: range.map(|it| it.to_string()).unwrap_or_default(),
-        gateway: gateway.map(ToString::to_string).unwrap_or_default(),
+        ip_range: range.map_or_default(|it| it.to_string()),
+        gateway: gateway.map_or_default(ToString::to_string),
         auxiliary_addresses: reserved
             .map(|(name, it)| (name.clone(), it.to_string()))
             .collect(),

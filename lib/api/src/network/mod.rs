@@ -436,7 +436,7 @@ fn ipam_options(spec: &types::NetworkSpec) -> Option<BTreeMap<String, String>> {
 /// The IPv4 address, unless there is only an IPv6 address.
 fn first_address(attachment: &types::Attachment) -> String {
     let mut all = types::addresses(attachment.address, attachment.ipv6.map(|it| it.address));
-    all.next().map(|it| it.to_string()).unwrap_or_default()
+    all.next().map_or_default(|it| it.to_string())
 }
 
 /// The address of a node on the underlay network.
@@ -459,12 +459,8 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
             mac_address: attachment.mac_address.clone(),
             ipv4_address: attachment
                 .ipv4()
-                .map(|it| format!("{it}/{}", attachment.prefix_len))
-                .unwrap_or_default(),
-            ipv6_address: attachment
-                .ipv6
-                .map(|it| it.cidr().to_string())
-                .unwrap_or_default(),
+                .map_or_default(|it| format!("{it}/{}", attachment.prefix_len)),
+            ipv6_address: attachment.ipv6.map_or_default(|it| it.cidr().to_string()),
         };
         Some((container.id.clone(), entry))
     };

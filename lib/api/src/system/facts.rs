@@ -237,10 +237,7 @@ impl SwarmInfo {
         let managers: Vec<_> = membership.managers.iter().map(manager).collect();
         let mut info = Self {
             node_id: membership.node_id.to_string(),
-            node_addr: membership
-                .node_addr
-                .map(|addr| addr.to_string())
-                .unwrap_or_default(),
+            node_addr: membership.node_addr.map_or_default(|addr| addr.to_string()),
             local_node_state: state_name(membership.state).to_owned(),
             control_available: membership.control_available,
             error: membership.error.clone(),

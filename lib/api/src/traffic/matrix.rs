@@ -232,7 +232,7 @@ impl Party {
             key: party.key(),
             kind: party.kind,
             name: party.name.clone(),
-            service_id: service.map(|it| it.id.to_string()).unwrap_or_default(),
+            service_id: service.map_or_default(|it| it.id.to_string()),
             stack: stack.to_owned(),
             node: party.node.clone(),
             removed: is_service && service.is_none(),

@@ -263,7 +263,7 @@ pub struct ServiceInfo {
 impl ServiceInfo {
     /// Its phase of sleep. Other services are always awake.
     pub fn sleep_phase(&self) -> SleepPhase {
-        self.sleep.as_ref().map(|it| it.phase).unwrap_or_default()
+        self.sleep.as_ref().map_or_default(|it| it.phase)
     }
 
     /// Whether a client that finds no backend waits for it to wake.

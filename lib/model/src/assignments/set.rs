@@ -169,7 +169,7 @@ impl Assignments {
     }
 
     fn retag(&mut self, key: &AssignmentKey, new: &[u64]) {
-        let old = self.get(key).map(tags).unwrap_or_default();
+        let old = self.get(key).map_or_default(tags);
         for tag in old.iter().filter(|tag| !new.contains(tag)) {
             self.index.remove(&(*tag, key.clone()));
         }

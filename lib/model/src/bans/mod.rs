@@ -265,7 +265,7 @@ impl<'a> Edit<'a> {
             let bans = ends.into_iter().map(|(range, until)| Ban { range, until });
             let (bans, stored) = (bans.collect::<Vec<_>>(), self.stored.get(&number));
             let is_same = stored.map_or(bans.is_empty(), |stored| stored.bans == bans);
-            let meta = stored.map(|stored| stored.meta).unwrap_or_default();
+            let meta = stored.map_or_default(|stored| stored.meta);
             (!is_same).then_some(BanShard { number, meta, bans })
         });
         changed.collect()

@@ -220,7 +220,7 @@ fn what_a_network_cannot_give_a_container_is_refused() {
         ),
     ] {
         let checked = find(&all, network).unwrap().check(&config, is_alone);
-        let text = checked.err().map(|it| it.to_string()).unwrap_or_default();
+        let text = checked.err().map_or_default(|it| it.to_string());
         assert!(text.contains(expected), "{network}: {text}");
         assert_eq!(text.is_empty(), expected.is_empty(), "{network}: {text}");
     }

@@ -48,7 +48,7 @@ pub fn mounted(task: &Task) -> Vec<Mounted> {
             let MountKind::Volume(volume) = &mount.kind else {
                 return None;
             };
-            let source = Some(&volume.source).filter(|_| volume.is_directory())?;
+            let source = volume.is_directory().then_some(&volume.source)?;
             let (name, is_per_slot) = if source.contains("{{") {
                 let name = expand(task, source, task.slot, 'a')?;
                 (expand(task, source, task.slot, 'b')? == name).then_some(())?;

@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn a_scan_that_finds_nothing_still_writes_and_a_write_error_ends_it() {
         let mut two_frames = [0_u8; 26];
-        let ended = relay(&mut &mut two_frames[..], |output| {
+        let mut room = two_frames.as_mut_slice();
+        let ended = relay(&mut room, |output| {
             loop {
                 output.report(7)?;
                 thread::yield_now();

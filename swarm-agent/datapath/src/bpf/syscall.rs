@@ -139,7 +139,7 @@ pub(crate) fn take_per_cpu<K: Pod, V: Pod + Default>(
     // The kernel rounds the size of each value up to 8 bytes.
     const { assert!(size_of::<V>().is_multiple_of(8)) };
     let cpus = aya::util::nr_cpus().map_err(|(_, error)| error)?;
-    let mut values = vec![V::default(); cpus];
+    let mut values = vec![V::default(); cpus.get() as usize];
     let place = values.as_mut_ptr().cast_const();
     on_entry(BPF_MAP_LOOKUP_AND_DELETE_ELEM, map, key, place)?;
     Ok(values)

@@ -60,7 +60,7 @@ pub fn probe(bpffs: &Path) -> Probe {
             || btf::has_constant("BPF_FIB_LOOKUP_SRC") == Some(true),
         kernel,
         missing_capabilities: missing_capabilities(&status),
-        tcx: SchedClassifier::query_tcx("lo", TcAttachType::Ingress).is_ok(),
+        tcx: SchedClassifier::query_tcx(c"lo", TcAttachType::Ingress).is_ok(),
         btf: Path::new("/sys/kernel/btf/vmlinux").exists(),
         bpffs: bpffs::is_bpffs(bpffs).unwrap_or(false),
         cgroup2: cgroup2(&mounts),

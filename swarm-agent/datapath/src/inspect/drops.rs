@@ -73,7 +73,7 @@ fn report(maps: &mut KernelMaps, wanted: bool) -> Result<(), StoreError> {
     let name = names::WATCHED;
     let mut map = Array::try_from(maps.map_mut(name)?).map_err(failed(name, "open"))?;
     let drops = wanted.into();
-    (map.set(0, Watched { drops }, 0)).map_err(failed(name, "write"))
+    (map.set(0, &Watched { drops }, 0)).map_err(failed(name, "write"))
 }
 
 /// One dropped packet, as a line of text.

@@ -70,7 +70,7 @@ pub(super) fn current(traced: &Map) -> Result<Traced, StoreError> {
 pub(super) fn report(traced: &mut Map, wanted: Traced) -> Result<(), StoreError> {
     let map: Result<Array<_, Traced>, _> = traced.try_into();
     let mut map = map.map_err(failed(names::TRACED, "open"))?;
-    map.set(0, wanted, 0)
+    map.set(0, &wanted, 0)
         .map_err(failed(names::TRACED, "write"))
 }
 

@@ -95,7 +95,7 @@ impl BanMaps {
         for (range, until) in changes.puts {
             let until_s = until.since(boot).as_nanos().div_ceil(1_000_000_000);
             let until_s = until_s.try_into().unwrap_or(u32::MAX);
-            let written = self.entries.insert(key(range), BanValue { until_s }, 0);
+            let written = self.entries.insert(&key(range), &BanValue { until_s }, 0);
             written.map_err(failed(names::BANS, "write"))?;
         }
         let mut old_pages = old.filter.as_chunks::<PAGE_WORDS>().0.iter();
@@ -117,7 +117,7 @@ impl BanMaps {
 
     fn write_page(&mut self, index: u32, words: &[u64; PAGE_WORDS]) -> Result<(), StoreError> {
         let filter = Array::<_, BanFilterPage>::try_from(&mut self.filter);
-        let written = filter.and_then(|mut it| it.set(index, BanFilterPage { words: *words }, 0));
+        let written = filter.and_then(|mut it| it.set(index, &BanFilterPage { words: *words }, 0));
         written.map_err(failed(names::BAN_FILTER, "write"))
     }
 }

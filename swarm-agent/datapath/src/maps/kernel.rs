@@ -369,7 +369,7 @@ fn halve(
 ) -> Result<bool, StoreError> {
     let flows = map.get(key, 0).map_or(0, |share| share.flows / 2);
     if flows > 0 {
-        map.insert(key, QuotaUsage { flows }, 0)
+        map.insert(key, &QuotaUsage { flows }, 0)
             .map_err(failed(names::QUOTAS, "write"))?;
     }
     Ok(flows > 0)

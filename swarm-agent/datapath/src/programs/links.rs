@@ -14,7 +14,7 @@ use std::mem;
 use std::path::{Path, PathBuf};
 
 use aya::programs::links::{FdLink, Link};
-use aya::programs::tc::{self, NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
+use aya::programs::tc::{self, NlOptions, SchedClassifierLink, TcAttach, TcHandle};
 use aya::programs::{
     CgroupAttachMode, CgroupSockAddr, LinkOrder, ProgramError, SchedClassifier, SockOps,
     TcAttachType, Xdp, XdpMode, cgroup_sock_addr::CgroupSockAddrLink, sock_ops::SockOpsLink,
@@ -166,9 +166,7 @@ impl Links {
         if self.tcx {
             return self.is_pinned(hook);
         }
-        let has_qdisc =
-            |name: String| tc::qdisc_add_clsact(&name).is_err_and(|it| is_existing(&it));
-        interface_name(hook.ifindex()).is_ok_and(has_qdisc)
+        tc::qdisc_add_clsact(hook.ifindex()).is_err_and(|it| is_existing(&it))
     }
 
     /// Puts the program on an interface, replacing an older one in place.
@@ -178,24 +176,26 @@ impl Links {
         name: &'static str,
         hook: Hook,
     ) -> Result<(), DataPathError> {
-        let ifname = interface_name(hook.ifindex())?;
+        // Callers tell an interface that has gone from other failures.
+        interface_name(hook.ifindex())?;
         let failed = |source| DataPathError::Program {
             action: "attach",
             program: name,
             source,
         };
         if !self.tcx {
-            return attach_clsact(program, &ifname, hook.handle()).map_err(failed);
+            return attach_clsact(program, hook).map_err(failed);
         }
         let pin = self.directory.join(hook.pin());
         let descriptor = program.fd().map_err(failed)?.as_fd();
         if replace_pinned(&pin, descriptor)? {
             return Ok(());
         }
-        let options = TcAttachOptions::TcxOrder(LinkOrder::first());
-        let id = program
-            .attach_with_options(&ifname, TcAttachType::Ingress, options)
-            .map_err(failed)?;
+        let first = TcAttach::Tcx {
+            attach_type: TcAttachType::Ingress,
+            order: LinkOrder::first(),
+        };
+        let id = program.attach(hook.ifindex(), first).map_err(failed)?;
         let link = program.take_link(id).map_err(failed)?;
         pin_link(link, &pin)
     }
@@ -218,9 +218,7 @@ impl Links {
         if replace_pinned(&pin, descriptor)? {
             return Ok(());
         }
-        let id = program
-            .attach_to_if_index(ifindex, XdpMode::Driver)
-            .map_err(failed)?;
+        let id = program.attach(ifindex, XdpMode::Driver).map_err(failed)?;
         let link = program.take_link(id).map_err(failed)?;
         pin_link(link, &pin)
     }
@@ -330,30 +328,24 @@ where
         .map_err(|source| link_failed("pin", pin, io::Error::other(source)))
 }
 
-fn attach_clsact(
-    program: &mut SchedClassifier,
-    ifname: &str,
-    handle: TcHandle,
-) -> Result<(), ProgramError> {
-    match tc::qdisc_add_clsact(ifname) {
+fn attach_clsact(program: &mut SchedClassifier, hook: Hook) -> Result<(), ProgramError> {
+    match tc::qdisc_add_clsact(hook.ifindex()) {
         Err(error) if !is_existing(&error) => return Err(error.into()),
         Ok(()) | Err(_) => {}
     }
-    let ours = clsact_link(ifname, handle).map_err(tc::TcError::IoError)?;
+    let ours = clsact_link(hook).map_err(tc::TcError::IoError)?;
+    let filter = TcAttach::Netlink {
+        parent: TcAttachType::Ingress.into(),
+        options: NlOptions {
+            priority: CLSACT_PRIORITY,
+            handle: hook.handle(),
+            classid: None,
+        },
+    };
+
     // Replacing keeps the filter in place; it fails where there is none yet.
     let replaced = program.attach_to_link(ours);
-    let id = match replaced {
-        Ok(id) => id,
-        Err(_) => program.attach_with_options(
-            ifname,
-            TcAttachType::Ingress,
-            TcAttachOptions::Netlink(NlOptions {
-                priority: CLSACT_PRIORITY,
-                handle,
-                classid: None,
-            }),
-        )?,
-    };
+    let id = replaced.or_else(|_| program.attach(hook.ifindex(), filter))?;
     // Dropping the link would remove the filter, which must outlive this process.
     mem::forget(program.take_link(id)?);
     Ok(())
@@ -361,38 +353,27 @@ fn attach_clsact(
 
 /// A failure means that the filter is not there: nothing else uses this priority and handle.
 fn detach_clsact(hook: Hook) {
-    let Ok(ifname) = interface_name(hook.ifindex()) else {
-        return;
-    };
-    let Ok(link) = clsact_link(&ifname, hook.handle()) else {
+    let Ok(link) = clsact_link(hook) else {
         return;
     };
     if let Err(error) = link.detach() {
-        tracing::debug!(ifname, %error, "no filter to remove");
+        tracing::debug!(ifindex = hook.ifindex(), %error, "no filter to remove");
     }
 }
 
-fn clsact_link(ifname: &str, handle: TcHandle) -> io::Result<SchedClassifierLink> {
-    SchedClassifierLink::attached(ifname, TcAttachType::Ingress, CLSACT_PRIORITY, handle, None)
+fn clsact_link(hook: Hook) -> io::Result<SchedClassifierLink> {
+    let parent = TcAttachType::Ingress.into();
+    SchedClassifierLink::attached(hook.ifindex(), parent, CLSACT_PRIORITY, hook.handle(), None)
 }
 
-/// The qdisc being there already is what we want. aya gives the kernel's error as text only in the
-/// source chain, so look through it.
+/// Whether the qdisc is there already.
 fn is_existing(error: &tc::TcError) -> bool {
-    let mut source: Option<&dyn std::error::Error> = Some(error);
-    while let Some(current) = source {
-        let io = current.downcast_ref::<io::Error>();
-        if io.is_some_and(|io| io.raw_os_error() == Some(EEXIST)) {
-            return true;
-        }
-        source = current.source();
-    }
-    error.to_string().contains("File exists")
+    matches!(error, tc::TcError::NetlinkError(error) if error.raw_os_error() == Some(EEXIST))
 }
 
 /// The name of an interface of the calling thread's namespace.
 ///
-/// nix 0.31 compares if_indextoname(3)'s result with -1 instead of NULL and gives an empty name for
+/// nix 0.32 compares if_indextoname(3)'s result with -1 instead of NULL and gives an empty name for
 /// an index that does not exist; no interface has one.
 pub(crate) fn interface_name(ifindex: u32) -> Result<String, DataPathError> {
     let name = if_indextoname(ifindex).ok().filter(|name| !name.is_empty());

@@ -64,9 +64,7 @@ impl Sizes {
     }
 
     pub(crate) fn of_host() -> Self {
-        let cpus = aya::util::nr_cpus()
-            .ok()
-            .and_then(|cpus| cpus.try_into().ok());
+        let cpus = aya::util::nr_cpus().ok().map(u32::from);
         let memory = Meminfo::from_file("/proc/meminfo").ok();
         let kib = memory.map(|memory| memory.mem_total / 1_024);
         Self::of(kib, cpus.unwrap_or(1))

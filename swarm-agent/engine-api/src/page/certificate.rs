@@ -5,7 +5,6 @@ use std::{error::Error, sync::Arc};
 
 use rustls::{
     ServerConfig,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 use serde::{Deserialize, Serialize};
@@ -64,7 +63,7 @@ impl Certificate {
         let fingerprint = hex::encode(Sha256::digest(own));
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| "--tls-key has no unencrypted private key")?;
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(swarm_http::crypto_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(chain, key)?;

@@ -138,7 +138,7 @@ impl Port {
             name,
             role: role.to_string(),
             listen: self.bound.to_string(),
-            fingerprint: own.map(|it| it.fingerprint.clone()).unwrap_or_default(),
+            fingerprint: own.map_or_default(|it| it.fingerprint.clone()),
         })
     }
 

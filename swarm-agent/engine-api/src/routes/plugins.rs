@@ -50,7 +50,7 @@ fn host(api: &Api) -> Result<&dyn Plugins, HttpError> {
 }
 
 fn installed(api: &Api) -> Vec<Plugin> {
-    host(api).map(Plugins::plugins).unwrap_or_default()
+    host(api).map_or_default(Plugins::plugins)
 }
 
 fn find(api: &Api, name: &str) -> Result<Plugin, HttpError> {

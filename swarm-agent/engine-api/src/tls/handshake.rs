@@ -5,7 +5,6 @@ use std::{error::Error, sync::Arc, time::Duration};
 
 use rustls::{
     RootCertStore, ServerConfig,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     server::{NoServerSessionStorage, WebPkiClientVerifier},
 };
@@ -83,7 +82,7 @@ impl Acceptor {
 
 fn config(identity: &ServerIdentity) -> Result<ServerConfig, Failure> {
     let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes());
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(swarm_http::crypto_provider());
     let mut roots = RootCertStore::empty();
     roots.add(certificate(&identity.ca_pem)?)?;
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());

@@ -24,7 +24,7 @@ use crate::{
 
 pub(crate) async fn call(user: &User, method: Method, path: &str, body: &Value) -> Response {
     let json = [("content-type", "application/json")];
-    let body = Some(body.to_string()).filter(|_| method == Method::POST);
+    let body = (method == Method::POST).then(|| body.to_string());
     exchange(user.connect().await, method, path, body, &json).await
 }
 

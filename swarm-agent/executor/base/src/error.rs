@@ -209,7 +209,7 @@ pub enum PullFailure {
     /// `reason` is the registry's own for a 403, such as an expired token.
     #[error(
         "pull access denied, repository does not exist or may require 'docker login'{}",
-        .reason.as_ref().map(|it| format!(": {it}")).unwrap_or_default()
+        .reason.as_ref().map_or_default(|it| format!(": {it}"))
     )]
     Unauthorized {
         registry: String,

@@ -28,14 +28,19 @@ fn signed(name: &str, ca: &Identity) -> Identity {
 }
 
 fn acceptor(server: &Identity, client_ca: Option<&Identity>) -> TlsAcceptor {
-    drop(rustls::crypto::ring::default_provider().install_default());
+    let provider = Arc::new(swarm_http::crypto_provider());
     let clients = client_ca.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| {
         let mut roots = RootCertStore::empty();
         roots.add(ca.der().clone()).unwrap();
-        WebPkiClientVerifier::builder(roots.into()).build().unwrap()
+        WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider))
+            .build()
+            .unwrap()
     });
     let key = PrivateKeyDer::try_from(server.key().serialize_der()).unwrap();
-    let config = ServerConfig::builder().with_client_cert_verifier(clients);
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(clients);
     let config = config.with_single_cert(vec![server.der().clone()], key);
     Arc::new(config.unwrap()).into()
 }

@@ -238,7 +238,7 @@ impl World {
     }
 
     pub(crate) fn registry_client() -> oci_client::Client {
-        let installed = rustls::crypto::ring::default_provider().install_default();
+        let installed = swarm_http::crypto_provider().install_default();
         drop(installed);
         oci_client::Client::new(ClientConfig {
             protocol: ClientProtocol::Http,

@@ -38,7 +38,7 @@ pub async fn credentials_after(
         Err(error) => {
             tracing::warn!(registry, %error, "cannot get the node's credentials");
             if let PullFailure::Unauthorized { reason, .. } = &mut failure {
-                let first = reason.take().map(|it| it + ", and ").unwrap_or_default();
+                let first = reason.take().map_or_default(|it| it + ", and ");
                 *reason = Some(format!(
                     "{first}the node's credential helper failed: {error}"
                 ));

@@ -24,7 +24,7 @@ pub(super) fn config(
     is_insecure: bool,
     skipped: &mut Option<String>,
 ) -> Result<ClientConfig, String> {
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = swarm_http::crypto_provider();
     let (mut trusted, mut identities) = (Vec::new(), Vec::new());
     for path in files(directories)? {
         match path.extension().and_then(OsStr::to_str) {

@@ -38,7 +38,7 @@ pub(super) fn text(name: &Name) -> String {
 pub fn addresses(reply: &[u8], name: &Name) -> Vec<(IpAddr, u32)> {
     let message = Message::from_vec(reply).ok();
     let message = message.filter(|it| it.metadata.response_code == ResponseCode::NoError);
-    let answers = message.map(|it| it.answers).unwrap_or_default();
+    let answers = message.map_or_default(|it| it.answers);
     let (mut found, mut owner) = (Vec::new(), Some(name));
     for _ in 0..=MAX_ALIASES {
         let Some(name) = owner.take() else { break };

@@ -122,7 +122,7 @@ impl Service {
         let mut name = None;
         if self.policy.applies_to(&service) {
             name = egress::question(request);
-            let text = name.as_ref().map(egress::text).unwrap_or_default();
+            let text = name.as_ref().map_or_default(egress::text);
             if !self.policy.permits(&service, &text) {
                 self.count_refusal(&service, &text);
                 // REFUSED would end musl's search list.

@@ -50,7 +50,7 @@ pub struct Underlay {
 impl Netlink {
     /// All addresses of the namespace, loopback included, in a stable order.
     pub async fn addresses(&self) -> Result<Vec<InterfaceAddress>, NetError> {
-        let messages = self.list(|handle| handle.address().get().execute()).await;
+        let messages = self.list(|handle| handle.address().dump().execute()).await;
         let messages = messages.map_err(failed("list", "addresses"))?;
         let mut addresses: Vec<_> = messages.iter().filter_map(InterfaceAddress::read).collect();
         addresses.sort();
@@ -64,10 +64,10 @@ impl Netlink {
             address,
             prefix_len,
         } = wanted;
-        let mut request = self.handle().address().add(ifindex, address, prefix_len);
+        let mut request = self.handle().address().add_ip(ifindex, address, prefix_len);
         if address.is_ipv6() {
             // It is allocated, and has to be usable at once.
-            request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+            request.message_mut().header.flags |= AddressHeaderFlags::NoDad;
         }
         let added = request.execute().await;
         match added.map_err(failed("add address", format!("{address}/{prefix_len}"))) {
@@ -107,8 +107,8 @@ impl Netlink {
     /// Removes an address from an interface. Does nothing if the interface does not have it.
     pub async fn remove_address(&self, unwanted: InterfaceAddress) -> Result<(), NetError> {
         let of_link = |handle: &rtnetlink::Handle| {
-            let addresses = handle.address().get();
-            addresses.set_link_index_filter(unwanted.ifindex).execute()
+            let addresses = handle.address().dump();
+            addresses.match_ifindex(unwanted.ifindex).execute()
         };
         let messages = self.list(of_link).await;
         let messages = messages.map_err(failed("list", "addresses"))?;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 
-use futures::TryStreamExt;
+use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::{
     InfoData, InfoKind, InfoPortKind, InfoVeth, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo,
     LinkLayerType, LinkMessage,
@@ -102,33 +102,37 @@ pub struct VethEnds {
 impl Netlink {
     /// All interfaces of the namespace, ordered by index.
     pub async fn links(&self) -> Result<Vec<Link>, NetError> {
-        let messages = self.list(|handle| handle.link().get().execute()).await;
+        let messages = self.list(|handle| handle.link().dump().execute()).await;
         let messages = messages.map_err(failed("list", "links"))?;
         let mut links: Vec<Link> = messages.iter().map(Link::read).collect();
         links.sort_by_key(|link| link.index);
         Ok(links)
     }
 
-    /// The interface called `name`.
+    /// The interface called `name`, which may be an alternative name.
     pub async fn link_by_name(&self, name: &str) -> Result<Option<Link>, NetError> {
-        let request = self.handle().link().get().match_name(name);
-        let found = request
-            .execute()
-            .try_next()
-            .await
-            .map_err(failed("look up link", name));
-        found_or_missing(found)
+        let wanted = LinkUnspec::new_with_name(name).build();
+        self.look_up_link(wanted, name).await
     }
 
     /// The interface with this index.
     pub async fn link_by_index(&self, index: u32) -> Result<Option<Link>, NetError> {
-        let request = self.handle().link().get().match_index(index);
-        let found = request
-            .execute()
-            .try_next()
-            .await
-            .map_err(failed("look up link", index));
-        found_or_missing(found)
+        let wanted = LinkUnspec::new_with_ifindex(index).build();
+        self.look_up_link(wanted, index).await
+    }
+
+    /// rtnetlink's own request drops the reply to an alternative name.
+    async fn look_up_link(
+        &self,
+        wanted: LinkMessage,
+        object: impl ToString,
+    ) -> Result<Option<Link>, NetError> {
+        let reply = self.get(RouteNetlinkMessage::GetLink(wanted)).await;
+        match reply.map_err(failed("look up link", object)) {
+            Ok(Some(RouteNetlinkMessage::NewLink(link))) => Ok(Some(Link::read(&link))),
+            Err(error) if !error.is_missing() => Err(error),
+            Ok(_) | Err(_) => Ok(None),
+        }
     }
 
     /// Activates an interface, and changes its MTU and MAC if they differ.
@@ -138,7 +142,7 @@ impl Netlink {
         mtu: u32,
         mac: Option<Mac>,
     ) -> Result<(), NetError> {
-        let mut change = LinkUnspec::new_with_index(link.index).up();
+        let mut change = LinkUnspec::new_with_ifindex(link.index).up();
         if link.mtu != mtu {
             change = change.mtu(mtu);
         }
@@ -156,7 +160,7 @@ impl Netlink {
     /// Sets the size limit of GSO packets over IPv4, in bytes. Linux before 6.3 ignores it.
     pub(crate) async fn set_gso_max_size(&self, link: &Link, bytes: u32) -> Result<(), NetError> {
         let limit = LinkAttribute::GsoIpv4MaxSize(bytes);
-        let change = LinkUnspec::new_with_index(link.index).append_extra_attribute(limit);
+        let change = LinkUnspec::new_with_ifindex(link.index).append_attribute(limit);
         let changed = self.handle().link().change(change.build()).execute().await;
         changed.map_err(failed("set the GSO size limit of link", &link.name))
     }
@@ -183,7 +187,7 @@ impl Netlink {
 
     /// Removes the interface with this index. Does nothing if it does not exist.
     pub async fn delete_link_index(&self, index: u32) -> Result<(), NetError> {
-        let removed = self.handle().link().del(index).execute().await;
+        let removed = self.handle().link().del_ifindex(index).execute().await;
         match removed.map_err(failed("delete link", index)) {
             Err(error) if !error.is_missing() => Err(error),
             Ok(()) | Err(_) => Ok(()),
@@ -244,7 +248,7 @@ impl VethPair<'_> {
         LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
             .name(self.host_name)
             .mtu(self.mtu)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build())))
+            .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer.build())]))
             .build()
     }
 }
@@ -347,16 +351,6 @@ impl Framing {
             | LinkLayerType::Ipgre => Self::None,
             _ => Self::Other,
         }
-    }
-}
-
-fn found_or_missing(
-    found: Result<Option<LinkMessage>, NetError>,
-) -> Result<Option<Link>, NetError> {
-    match found {
-        Ok(message) => Ok(message.as_ref().map(Link::read)),
-        Err(error) if error.is_missing() => Ok(None),
-        Err(error) => Err(error),
     }
 }
 

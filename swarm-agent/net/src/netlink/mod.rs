@@ -16,14 +16,20 @@ pub mod sock_diag;
 pub mod sub_interface;
 pub mod xfrm;
 
-use std::sync::Arc;
+use std::{future, sync::Arc};
 
-use futures::{TryStream, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use netlink_packet_route::RouteNetlinkMessage;
 use rtnetlink::Handle;
+use rtnetlink::packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use rtnetlink::proto::NetlinkProtoError;
 use tokio::sync::Mutex;
 
 use crate::error::NetError;
 use crate::netns::Netns;
+
+/// A list takes milliseconds, so this many outlast the start of many tasks.
+const MAX_LIST_ATTEMPTS: usize = 100;
 
 /// A connection to the kernel's routing tables of one namespace. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -65,18 +71,56 @@ impl Netlink {
         &self.handle
     }
 
-    /// Collects all items of a list. `request` is called in this function because creating the
-    /// request sends it.
+    /// The kernel's reply to a request for one object.
+    async fn get(
+        &self,
+        request: RouteNetlinkMessage,
+    ) -> Result<Option<RouteNetlinkMessage>, rtnetlink::Error> {
+        let mut request = NetlinkMessage::from(request);
+        request.header.flags = NLM_F_REQUEST;
+
+        let reply = self.handle.request(request)?.try_next().await?;
+        match reply.map(|reply| reply.payload) {
+            Some(NetlinkPayload::InnerMessage(object)) => Ok(Some(object)),
+            Some(NetlinkPayload::Error(error)) => Err(rtnetlink::Error::NetlinkError(error)),
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    /// Collects all items of a list, and begins again if a change has interrupted it. `request` is
+    /// called in this function because creating the request sends it.
     pub(crate) async fn list<T, S>(
         &self,
-        request: impl FnOnce(&Handle) -> S,
+        request: impl Fn(&Handle) -> S,
     ) -> Result<Vec<T>, rtnetlink::Error>
     where
-        S: TryStream<Ok = T, Error = rtnetlink::Error>,
+        S: Stream<Item = Result<T, rtnetlink::Error>>,
     {
         let _alone = self.listing.lock().await;
-        request(&self.handle).try_collect().await
+        for _ in 1..MAX_LIST_ATTEMPTS {
+            match readable(request(&self.handle)).await {
+                Err(rtnetlink::Error::IncompleteDump) => {}
+                listed => return listed,
+            }
+        }
+        readable(request(&self.handle)).await
     }
+}
+
+/// The items of a list that the library can parse. An interface of an unknown kind must not hide the
+/// others.
+async fn readable<T>(
+    items: impl Stream<Item = Result<T, rtnetlink::Error>>,
+) -> Result<Vec<T>, rtnetlink::Error> {
+    let is_readable = |item: &Result<T, rtnetlink::Error>| {
+        future::ready(!matches!(
+            item,
+            Err(rtnetlink::Error::NetlinkProtoError(
+                NetlinkProtoError::MalformedMessage { .. }
+            ))
+        ))
+    };
+    items.filter(is_readable).try_collect().await
 }
 
 /// For `map_err`: makes an error that names the failed request.
@@ -87,7 +131,7 @@ pub(crate) fn failed(
     move |source| NetError::Netlink {
         action,
         object: object.to_string(),
-        source,
+        source: Box::new(source),
     }
 }
 

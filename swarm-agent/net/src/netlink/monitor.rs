@@ -4,15 +4,14 @@
 use std::time::Duration;
 use std::{fmt, io};
 
-use futures::{
-    FutureExt as _, StreamExt as _, channel::mpsc::UnboundedReceiver, future::OptionFuture,
-};
+use futures::{FutureExt as _, StreamExt as _, future::OptionFuture};
+use nix::libc::NETLINK_ROUTE;
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::{
     AddressFamily, RouteNetlinkMessage, address::AddressScope, link::LinkAttribute,
 };
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
-use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
+use rtnetlink::proto::NetlinkUnsolicitedStream;
+use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, TokioSocket};
 use rtnetlink::{Handle, MulticastGroup};
 
 use super::xfrm;
@@ -27,7 +26,7 @@ const DEBOUNCE: Duration = Duration::from_millis(10);
 /// Reports the changes in one namespace, from the moment on at which it was opened. Those of tasks'
 /// interfaces are left out.
 pub struct NetlinkMonitor {
-    messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
+    messages: NetlinkUnsolicitedStream<RouteNetlinkMessage>,
     /// Notifications about forwarding, which `netlink-packet-route` cannot parse.
     forwarding: TokioSocket,
     /// Notifications about IPsec policies, if they are wanted.
@@ -92,7 +91,10 @@ impl NetlinkMonitor {
     pub async fn next(&mut self) -> bool {
         loop {
             let is_change = tokio::select! {
-                message = self.messages.next() => message.map(|(it, _)| !is_about_task(&it) && !is_link_local(&it)),
+                message = self.messages.next() => {
+                    let message = message.and_then(Result::ok);
+                    message.map(|(it, _)| !is_about_task(&it) && !is_link_local(&it))
+                }
                 message = self.forwarding.recv_from_full() => {
                     message.ok().map(|(it, _)| is_about_loopback(&it))
                 }
@@ -106,9 +108,7 @@ impl NetlinkMonitor {
             }
         }
         tokio::time::sleep(DEBOUNCE).await;
-        while let Ok(message) = self.messages.try_recv() {
-            drop(message);
-        }
+        while self.messages.next().now_or_never().flatten().is_some() {}
         if let Some(ipsec) = &self.ipsec {
             while ipsec.recv_from_full().now_or_never().is_some() {}
         }
@@ -153,8 +153,8 @@ fn subscribe_failed(source: io::Error) -> NetError {
 }
 
 fn forwarding() -> io::Result<TokioSocket> {
-    let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
-    let inner = socket.socket_mut();
+    let socket = TokioSocket::new(NETLINK_ROUTE)?;
+    let inner = socket.socket_ref();
     inner.bind_auto()?;
     inner.add_membership(MulticastGroup::Ipv4Netconf as u32)?;
     inner.add_membership(MulticastGroup::Ipv6Netconf as u32)?;

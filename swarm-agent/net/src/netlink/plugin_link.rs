@@ -61,7 +61,7 @@ impl Netlink {
         }
         container.delete_link(name).await?;
         let source = self.existing_link(&wanted.source).await?;
-        let mut change = LinkUnspec::new_with_index(source.index)
+        let mut change = LinkUnspec::new_with_ifindex(source.index)
             .setns_by_fd(namespace.file().as_raw_fd())
             .name(name)
             .alias(alias(&wanted.endpoint));
@@ -80,20 +80,16 @@ impl Netlink {
         via: Option<IpAddr>,
         ifindex: Option<u32>,
     ) -> Result<(), NetError> {
-        let mut route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, prefix_len);
-        route = match via {
-            Some(via) if ifindex.is_some() => route.and_then(|it| it.onlink().gateway(via)),
-            Some(via) => route.and_then(|it| it.gateway(via)),
-            None => route.map(|it| it.scope(RouteScope::Link)),
+        let route = RouteMessageBuilder::<IpAddr>::new_static().destination_prefix(to, prefix_len);
+        let mut route = match via {
+            Some(via) if ifindex.is_some() => route.onlink().gateway(via),
+            Some(via) => route.gateway(via),
+            None => route.scope(RouteScope::Link),
         };
-        let mut route = route.map_err(|error| NetError::System {
-            action: "describe a route",
-            source: std::io::Error::other(error),
-        })?;
         if let Some(ifindex) = ifindex {
             route = route.output_interface(ifindex);
         }
-        let added = self.handle().route().add(route.build()).replace().execute();
+        let added = self.handle().route().replace(route.build()).execute();
         added.await.map_err(failed("add route to", to))
     }
 
@@ -123,7 +119,7 @@ pub async fn give_back(namespace: &Netns, endpoint: &str, source: &str) -> Resul
         return Ok(());
     };
     let host = Netns::current()?;
-    let change = LinkUnspec::new_with_index(link.index)
+    let change = LinkUnspec::new_with_ifindex(link.index)
         .setns_by_fd(host.file().as_raw_fd())
         .name(source)
         .alias(String::new());

@@ -3,12 +3,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use futures::StreamExt as _;
-use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
-use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteScope, RouteType,
 };
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
 
 use crate::error::NetError;
@@ -64,19 +62,18 @@ impl Netlink {
         ifindex: u32,
     ) -> Result<(), NetError> {
         let route = match gateway {
-            IpAddr::V4(gateway) => (RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway))
+            IpAddr::V4(gateway) => (RouteMessageBuilder::<Ipv4Addr>::new_static().gateway(gateway))
                 .output_interface(ifindex)
                 .onlink()
                 .build(),
-            IpAddr::V6(gateway) => (RouteMessageBuilder::<Ipv6Addr>::new().gateway(gateway))
+            IpAddr::V6(gateway) => (RouteMessageBuilder::<Ipv6Addr>::new_static().gateway(gateway))
                 .output_interface(ifindex)
                 .onlink()
                 .build(),
         };
         self.handle()
             .route()
-            .add(route)
-            .replace()
+            .replace(route)
             .execute()
             .await
             .map_err(failed("set default route via", gateway))
@@ -90,15 +87,15 @@ impl Netlink {
         ifindex: u32,
     ) -> Result<(), NetError> {
         let route = match like {
-            IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new()
+            IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new_static()
                 .output_interface(ifindex)
                 .scope(RouteScope::Link)
                 .build(),
-            IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new()
+            IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new_static()
                 .output_interface(ifindex)
                 .build(),
         };
-        let added = self.handle().route().add(route).replace().execute().await;
+        let added = self.handle().route().replace(route).execute().await;
         added.map_err(failed("set default route through interface", ifindex))
     }
 
@@ -110,14 +107,9 @@ impl Netlink {
         ifindex: u32,
         source: IpAddr,
     ) -> Result<(), NetError> {
-        let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, prefix_len);
-        let route = route
-            .and_then(|it| it.pref_source(source))
-            .map_err(|error| NetError::System {
-                action: "describe a route",
-                source: std::io::Error::other(error),
-            })?;
-        let route = route
+        let route = RouteMessageBuilder::<IpAddr>::new_static()
+            .destination_prefix(to, prefix_len)
+            .pref_source(source)
             .output_interface(ifindex)
             .scope(RouteScope::Link)
             .build();
@@ -159,22 +151,20 @@ impl Netlink {
                 .build(),
         };
         route.header.flags = flags;
-        let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetRoute(route));
-        request.header.flags = NLM_F_REQUEST;
         // One at a time: a burst of replies would overrun the socket's buffer.
         let _alone = self.listing.lock().await;
-        let mut handle = self.handle().clone();
-        let reply = handle.request(request).ok()?.next().await?;
-        let NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewRoute(route)) = reply.payload
-        else {
+        let reply = self.get(RouteNetlinkMessage::GetRoute(route)).await;
+        let Ok(Some(RouteNetlinkMessage::NewRoute(route))) = reply else {
             return None;
         };
         Some(route)
     }
 
     async fn routes(&self) -> Result<Vec<RouteMessage>, NetError> {
-        let everything = RouteMessageBuilder::<Ipv4Addr>::new().build();
-        let routes = self.list(|handle| handle.route().get(everything).execute());
+        let routes = self.list(|handle| {
+            let all = handle.route().dump();
+            all.match_family(AddressFamily::Inet).execute()
+        });
         routes.await.map_err(failed("list", "routes"))
     }
 

@@ -1,8 +1,8 @@
 //! The host's routing rules and tc filters, which the agent only reads.
 
+use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::{RuleAttribute, RuleFlags, RuleMessage};
 use netlink_packet_route::tc::{TcAttribute, TcMessage};
-use rtnetlink::IpVersion;
 
 use crate::error::NetError;
 use crate::netlink::{Netlink, failed};
@@ -35,7 +35,7 @@ impl Rule {
                 rule.table = *table;
             } else if let RuleAttribute::FwMark(mark) = attribute {
                 rule.mark = *mark;
-            } else if let RuleAttribute::Iifname(name) = attribute {
+            } else if let RuleAttribute::IifName(name) = attribute {
                 rule.input = Some(name.clone());
             }
         }
@@ -47,8 +47,8 @@ impl Netlink {
     /// The routing rules of both families. A kernel without rules for a family refuses the request.
     pub async fn rules(&self) -> Vec<Rule> {
         let mut all = Vec::new();
-        for version in [IpVersion::V4, IpVersion::V6] {
-            let listed = self.list(|handle| handle.rule().get(version).execute());
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            let listed = self.list(|handle| handle.rule().dump().match_family(family).execute());
             all.extend(listed.await.iter().flatten().map(Rule::read));
         }
         all
@@ -56,8 +56,11 @@ impl Netlink {
 
     /// The priority and the kind of each tc filter on the ingress of an interface.
     pub async fn ingress_filters(&self, ifindex: u32) -> Result<Vec<(u32, String)>, NetError> {
-        let index = ifindex.cast_signed();
-        let listed = self.list(|handle| handle.traffic_filter(index).get().ingress().execute());
+        let listed = self.list(|handle| {
+            let mut filters = handle.traffic_filter().dump().parent_ingress();
+            filters.message_mut().header.index = ifindex.cast_signed();
+            filters.execute()
+        });
         let listed = listed
             .await
             .map_err(failed("list the filters of", ifindex))?;

@@ -8,7 +8,10 @@ use std::os::fd::AsRawFd;
 pub use netlink_packet_route::link::{IpVlanFlags, IpVlanMode, MacVlanMode};
 use netlink_packet_route::{link::LinkMessage, rule::RuleAction};
 use nix::libc::{EBUSY, EOPNOTSUPP};
-use rtnetlink::{LinkDummy, LinkIpVlan, LinkMacVlan, LinkUnspec, LinkVlan, RouteMessageBuilder};
+use rtnetlink::{
+    LinkDummy, LinkIpVlan, LinkMacVlan, LinkUnspec, LinkVlan, RouteMessageBuilder,
+    RuleMessageBuilder,
+};
 
 use crate::error::NetError;
 use crate::netlink::link::{Link, Mac};
@@ -125,7 +128,7 @@ impl Netlink {
         let added = self.handle().link().add(message).execute().await;
         added.map_err(|error| wanted.refusal(error))?;
         let link = container.existing_link(wanted.first_name).await?;
-        let rename = LinkUnspec::new_with_index(link.index).name(wanted.name);
+        let rename = LinkUnspec::new_with_ifindex(link.index).name(wanted.name);
         let request = container
             .handle()
             .link()
@@ -185,17 +188,20 @@ impl Netlink {
     ) -> Result<(), NetError> {
         let host_bits = u32::MAX.checked_shr(prefix_len.into()).unwrap_or(0);
         let subnet = Ipv4Addr::from(address.to_bits() & !host_bits);
-        let route = RouteMessageBuilder::<Ipv4Addr>::new()
+        let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
             .destination_prefix(subnet, prefix_len)
             .gateway(gateway)
             .output_interface(ifindex)
             .onlink()
             .table_id(REPLIES);
-        let added = self.handle().route().add(route.build()).replace().execute();
+        let added = self.handle().route().replace(route.build()).execute();
         added.await.map_err(failed("add route to", subnet))?;
-        let rule = self.handle().rule().add().v4().source_prefix(own, 32);
-        let rule = rule.table_id(REPLIES).priority(REPLIES);
-        let added = rule.action(RuleAction::ToTable).execute().await;
+        let rule = RuleMessageBuilder::<Ipv4Addr>::new()
+            .source_prefix(own, 32)
+            .table_id(REPLIES)
+            .priority(REPLIES)
+            .action(RuleAction::ToTable);
+        let added = self.handle().rule().add(rule.build()).execute().await;
         match added.map_err(failed("add routing rule for", own)) {
             Err(error) if !error.is_existing() => Err(error),
             Ok(()) | Err(_) => Ok(()),

@@ -3,8 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use nix::libc::{AF_INET, AF_INET6, EINVAL, EPERM, EPROTONOSUPPORT};
-use rtnetlink::sys::protocols::NETLINK_XFRM;
+use nix::libc::{AF_INET, AF_INET6, EINVAL, EPERM, EPROTONOSUPPORT, NETLINK_XFRM};
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, TokioSocket};
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
@@ -48,8 +47,8 @@ pub async fn policies() -> Result<Vec<IpsecPolicy>, NetError> {
 
 /// A socket that gets a message when a policy changes; `None` if the kernel has no IPsec.
 pub(crate) fn subscribe() -> io::Result<Option<TokioSocket>> {
-    let subscribed = open().and_then(|mut socket| {
-        (GROUPS.iter()).try_for_each(|group| socket.socket_mut().add_membership(*group))?;
+    let subscribed = open().and_then(|socket| {
+        (GROUPS.iter()).try_for_each(|group| socket.socket_ref().add_membership(*group))?;
         Ok(socket)
     });
     match subscribed {
@@ -64,8 +63,8 @@ fn is_unavailable(error: &io::Error) -> bool {
 }
 
 fn open() -> io::Result<TokioSocket> {
-    let mut socket = TokioSocket::new(NETLINK_XFRM)?;
-    socket.socket_mut().bind_auto()?;
+    let socket = TokioSocket::new(NETLINK_XFRM)?;
+    socket.socket_ref().bind_auto()?;
     Ok(socket)
 }
 

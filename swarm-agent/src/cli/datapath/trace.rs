@@ -38,7 +38,7 @@ pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> an
     put("tracing packets:\n")?;
     let (mut first, policies) = (None, names.policies());
     interrupt.follow(steps, |step| {
-        let reasons = log.as_mut().map(|log| log.of(&step)).unwrap_or_default();
+        let reasons = log.as_mut().map_or_default(|log| log.of(&step));
         if !covers(&sides, &nodes, &step.before) && !covers(&sides, &nodes, &step.after) {
             return Ok(());
         }

@@ -346,7 +346,7 @@ async fn supervise(
         let started = command.spawn();
         let failure = started.as_ref().err();
         let failure = failure.inspect(|error| warn!(%error, "cannot restart the manager"));
-        error.send_replace(failure.map(ToString::to_string).unwrap_or_default());
+        error.send_replace(failure.map_or_default(ToString::to_string));
         running = started.ok();
     }
     remove_pid_file(&command.pid_file);

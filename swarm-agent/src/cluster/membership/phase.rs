@@ -115,8 +115,7 @@ impl View {
                     .map(|manager| (manager.node_id.clone(), manager.addr))
                     .collect(),
                 error: (node.manager_error.as_ref())
-                    .map(|trouble| trouble.borrow().clone())
-                    .unwrap_or_default(),
+                    .map_or_default(|trouble| trouble.borrow().clone()),
                 ..Membership::default()
             },
         }

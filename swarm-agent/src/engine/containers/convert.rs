@@ -46,9 +46,7 @@ pub(super) fn container(
         health_plan: found.health_plan,
         health: found.health,
         labels: spec.labels.clone(),
-        networks: task
-            .map(|task| attachments(task, networks))
-            .unwrap_or_default(),
+        networks: task.map_or_default(|task| attachments(task, networks)),
         network_ids: BTreeMap::new(),
         node_network: match task.and_then(|task| task.spec.node_network) {
             _ if found.host_network => NodeNetwork::Host,
@@ -80,7 +78,7 @@ fn paths(name_files: [PathBuf; 3], netns: Option<PathBuf>) -> ContainerPaths {
     let text = |path: PathBuf| path.display().to_string();
     ContainerPaths {
         name_files: name_files.map(text),
-        netns: netns.map(text).unwrap_or_default(),
+        netns: netns.map_or_default(text),
         masked: &executor::MASKED_PATHS,
         read_only: &executor::READONLY_PATHS,
     }

@@ -23,7 +23,7 @@ pub(super) fn cidr_text((address, prefix_len): Cidr) -> String {
 
 /// Go's text for a value that may be missing.
 pub(super) fn text(value: Option<impl ToString>) -> String {
-    value.map(|it| it.to_string()).unwrap_or_default()
+    value.map_or_default(|it| it.to_string())
 }
 
 /// Whether the plugin may have done what a failed call has asked for.

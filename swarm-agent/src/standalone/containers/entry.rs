@@ -130,7 +130,7 @@ impl Entry {
             WaitResponse::new(state.exit_code.into(), state.removal_error.clone())
         };
         // The sender is `self`'s, so the channel cannot close.
-        reached.map(reply).unwrap_or_default()
+        reached.map_or_default(reply)
     }
 }
 

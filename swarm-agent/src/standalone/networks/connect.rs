@@ -224,7 +224,7 @@ impl Networks {
         obtained: &[Lease],
     ) -> Result<(Endpoint, Attached), HostError> {
         let mut state = self.state();
-        let before = former.map(|it| it.leases.clone()).unwrap_or_default();
+        let before = former.map_or_default(|it| it.leases.clone());
         let configs = client.networking.endpoints.iter();
         let leases = configs.map(
             |config| match obtained.iter().find(|it| it.config == *config) {
@@ -249,7 +249,7 @@ impl Networks {
             leases,
             former: before,
             ports,
-            names: former.map(|it| Arc::clone(&it.names)).unwrap_or_default(),
+            names: former.map_or_default(|it| Arc::clone(&it.names)),
         };
         let endpoint = self.endpoint(&mut connection);
         check_distinct(client, &connection.leases)?;

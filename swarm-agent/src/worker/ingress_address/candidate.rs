@@ -258,8 +258,8 @@ impl<'a> Candidate<'a> {
             is_on_link: self.socket.is_some(),
             has_hook: self.shared.hook.is_some(),
             epoch: self.election.claim().unwrap_or_default().epoch,
-            rival: rival.map(|it| it.to_string()).unwrap_or_default(),
-            hook_error: self.hook.as_ref().map(Hook::error).unwrap_or_default(),
+            rival: rival.map_or_default(|it| it.to_string()),
+            hook_error: self.hook.as_ref().map_or_default(Hook::error),
             has_replies: self.election.has_replies(),
             is_backup: self.election.is_backup(),
         }

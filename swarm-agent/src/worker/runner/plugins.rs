@@ -65,7 +65,7 @@ impl Runner {
                 is_swarm: true,
                 allocated: Some(interface),
                 config: EndpointConfig {
-                    driver_options: config.map(|it| it.driver_opts.clone()).unwrap_or_default(),
+                    driver_options: config.map_or_default(|it| it.driver_opts.clone()),
                     ..EndpointConfig::default()
                 },
                 sandbox: Sandbox {

@@ -117,7 +117,7 @@ impl PluginVolumes {
             labels: new.labels.clone(),
             options: new.options.clone(),
             created_at: time::now(),
-            task: new.task.map(ToString::to_string).unwrap_or_default(),
+            task: new.task.map_or_default(ToString::to_string),
         });
         if !is_plugin_named(&record.plugin, driver.name()) {
             return Err(taken(name, &record.plugin));

@@ -17,6 +17,7 @@
 mod coalesced;
 mod decap;
 
+use aya_ebpf::EbpfContext as _;
 use aya_ebpf::bindings::tcx_action_base::TCX_NEXT;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
@@ -40,7 +41,7 @@ use crate::{config, flow_cache, ip, maps, policy, route};
 #[classifier]
 #[inline(always)]
 pub fn tc_underlay_ingress(context: TcContext) -> i32 {
-    let packet = Packet::new(context.skb.skb);
+    let packet = Packet::new(context.as_ptr().cast());
     // SAFETY: the only call of this packet program.
     let Some(cx) = (unsafe { maps::begin_packet() }) else {
         return TCX_NEXT;

@@ -164,7 +164,7 @@ impl DryRun {
         for kind in [FileKind::Secret, FileKind::Config] {
             for (name, id) in file_references(request, kind) {
                 let file = self.store.file_by_name(kind, name);
-                *id = file.map(|file| file.id.to_string()).unwrap_or_default();
+                *id = file.map_or_default(|file| file.id.to_string());
             }
         }
         let id = |name: &str| {

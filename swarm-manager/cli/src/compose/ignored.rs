@@ -81,7 +81,7 @@ impl Found {
         fields: &'static [(&'static str, Shape)],
         path: &mut Vec<String>,
     ) -> Result<(), Problem> {
-        for (name, mut member) in node.map_mut().map(std::mem::take).unwrap_or_default() {
+        for (name, mut member) in node.map_mut().map_or_default(std::mem::take) {
             match fields.iter().find(|(known, _)| *known == name) {
                 None | Some((_, Shape::Meaningless(_))) => {}
                 Some((_, Shape::Refused(_))) if swarm_api::json::is_empty(&member.to_json()) => {}

@@ -137,7 +137,7 @@ fn own_options(own: &model::VolumeMount) -> VolumeOptions {
 }
 
 fn volume_options(stack: &Stack, given: &model::Mount, volume: &model::Volume) -> VolumeOptions {
-    let mut options = given.volume.as_ref().map(own_options).unwrap_or_default();
+    let mut options = given.volume.as_ref().map_or_default(own_options);
     if volume.external != Some(true) {
         options.labels.extend(stack.labels(&volume.labels));
         let has_driver = !volume.driver.is_empty() || !volume.driver_opts.is_empty();

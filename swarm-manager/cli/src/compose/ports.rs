@@ -69,14 +69,14 @@ fn merged(items: &[Node]) -> Vec<Node> {
     // A port whose number the swarm chooses is known by its target and mode.
     let identity = |port: &PortConfig| {
         let own = (port.target_port, port.publish_mode == "host");
-        let own = Some(own).filter(|_| port.published_port == 0);
+        let own = (port.published_port == 0).then_some(own);
         (port.protocol.clone(), port.published_port, own)
     };
     let (mut taken, mut layers) = (BTreeSet::new(), Vec::new());
     for layer in items.rsplit(Node::is_null) {
         let (mut kept, mut added) = (Vec::new(), Vec::new());
         for item in layer {
-            let ports = ranges(item).map(|it| it.ports()).unwrap_or_default();
+            let ports = ranges(item).map_or_default(|it| it.ports());
             added.extend(ports.iter().map(identity));
             let is_free = |port: &PortConfig| !taken.contains(&identity(port));
             if ports.iter().all(is_free) {

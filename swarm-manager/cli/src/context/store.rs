@@ -25,7 +25,7 @@ impl Store {
 
     /// The directories of a context's metadata and of its TLS files.
     pub(crate) fn directories(&self, name: &str) -> [PathBuf; 2] {
-        let id = format!("{:x}", Sha256::digest(name));
+        let id = hex::encode(Sha256::digest(name));
         ["meta", "tls"].map(|kind| self.0.join(kind).join(&id))
     }
 

@@ -39,9 +39,9 @@ pub(crate) fn poll(swarm: &Swarm, nodes: &[Node]) -> (Vec<Line>, Verdict) {
     } else {
         0
     };
-    let digest = Sha256::digest(&wanted.trust_root);
+    let digest = hex::encode(Sha256::digest(&wanted.trust_root));
     let lines = vec![
-        Line::new(DIGEST, format!("sha256:{digest:x}")),
+        Line::new(DIGEST, format!("sha256:{digest}")),
         counted(CERTIFICATES, certificates, nodes.len()),
         counted(ROOTS, roots, nodes.len()),
     ];

@@ -473,7 +473,7 @@ fn a_wait_without_progress_ends_with_its_cause_and_a_slow_task_has_no_deadline()
             .map(|at| (service.clone(), tasks(at), at * 60))
             .collect();
         let (shown, verdict) = polls(&all);
-        let error = verdict.err().map(|it| it.to_string()).unwrap_or_default();
+        let error = verdict.err().map_or_default(|it| it.to_string());
         assert_eq!(
             (shown.len() - 1, error.is_empty()),
             (minutes, cause.is_empty()),

@@ -293,7 +293,7 @@ mod tests {
 
         let refusal = |world: &World, name, days: u32| {
             let renewal = renew_user(&world.store, name, days * DAY, later);
-            renewal.err().map(|it| it.message).unwrap_or_default()
+            renewal.err().map_or_default(|it| it.message)
         };
         assert_eq!(refusal(&world, "jo", 1), "user jo not found");
         assert!(refusal(&world, "ci", 0).contains("at least a second"));

@@ -389,22 +389,12 @@ pub(super) fn peer(store: &Store, node: &Node) -> Option<Peer> {
     let description = node.description.as_ref();
     let peer = Peer {
         node: node.id.clone(),
-        hostname: description
-            .map(|found| found.hostname.clone())
-            .unwrap_or_default(),
+        hostname: description.map_or_default(|found| found.hostname.clone()),
         data_path_addr: node.status.data_path_addr?,
-        feature_level: description
-            .map(|found| found.feature_level)
-            .unwrap_or_default(),
-        tunnel_keys: description
-            .map(|found| found.tunnel_keys.clone())
-            .unwrap_or_default(),
-        announcements: description
-            .map(|found| found.announcements.clone())
-            .unwrap_or_default(),
-        addresses: description
-            .map(|found| found.addresses.clone())
-            .unwrap_or_default(),
+        feature_level: description.map_or_default(|found| found.feature_level),
+        tunnel_keys: description.map_or_default(|found| found.tunnel_keys.clone()),
+        announcements: description.map_or_default(|found| found.announcements.clone()),
+        addresses: description.map_or_default(|found| found.addresses.clone()),
         protected_ports: protected_ports(store, &node.id),
     };
     is_reachable(node).then_some(peer)

@@ -346,7 +346,7 @@ impl<'a> Planner<'a> {
             };
             for reference in references.iter_mut().filter(|it| it.name == *name) {
                 let stored = self.world.store.file_by_name(*kind, name);
-                reference.file = stored.map(|it| it.id.clone()).unwrap_or_default();
+                reference.file = stored.map_or_default(|it| it.id.clone());
             }
         }
         spec

@@ -156,7 +156,7 @@ impl Call {
 }
 
 fn text(value: Option<impl Display>) -> Member {
-    Member::Text(value.map(|it| it.to_string()).unwrap_or_default())
+    Member::Text(value.map_or_default(|it| it.to_string()))
 }
 
 fn address_options(network: &Network, purpose: Purpose) -> Member {

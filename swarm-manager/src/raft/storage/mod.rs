@@ -372,7 +372,7 @@ fn read_journal(database: &Database, dir: &Path) -> io::Result<Journal> {
     let txn = database.begin_read().map_err(io::Error::other)?;
     let epoch = match txn.open_table(EPOCH) {
         Err(redb::TableError::TableDoesNotExist(_)) => None,
-        table => (table.map_err(io::Error::other)?.get(())).map_err(io::Error::other)?,
+        table => (table.map_err(io::Error::other)?.get_owned(())).map_err(io::Error::other)?,
     };
     epoch.map_or_else(
         || Ok(Journal::default()),

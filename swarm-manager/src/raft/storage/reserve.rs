@@ -5,7 +5,7 @@
 //! file would not do: what its removal frees goes to the container that fills the disk, or to the
 //! blocks that ext4 reserves for root.
 
-use std::{fs::File, io, ops::Bound, path::Path};
+use std::{fs::File, ops::Bound, path::Path};
 
 use nix::{
     fcntl::{FallocateFlags, fallocate},
@@ -44,7 +44,7 @@ impl ReservingFile {
         let file = options.open(path)?;
         let len = file.metadata()?.len();
         Ok(Self {
-            backend: FileBackend::new(file.try_clone()?)?,
+            backend: FileBackend::new(file.try_clone()?),
             file,
             state: Mutex::new(State {
                 len,
@@ -81,15 +81,15 @@ fn reserve(len: u64) -> u64 {
 }
 
 impl StorageBackend for ReservingFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.state().len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.backend.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut state = self.state();
         let on_disk = self.backend.len()?;
         // What was not truncated earlier has to read as zeros now. redb's lengths are whole pages.
@@ -105,7 +105,7 @@ impl StorageBackend for ReservingFile {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut state = self.state();
         if state.is_short {
             self.allocate(&mut state);
@@ -114,11 +114,11 @@ impl StorageBackend for ReservingFile {
         self.backend.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.backend.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.backend.close()
     }
 
@@ -173,7 +173,7 @@ mod tests {
         mount(tmpfs, dir.path(), tmpfs, MsFlags::empty(), Some("size=40m")).unwrap();
         let filler = File::create(dir.path().join("filler")).unwrap();
         test(dir.path(), &|| {
-            drop(io::copy(&mut io::repeat(1), &mut &filler));
+            drop(std::io::copy(&mut std::io::repeat(1), &mut &filler));
         });
         umount2(dir.path(), MntFlags::MNT_DETACH).unwrap();
     }

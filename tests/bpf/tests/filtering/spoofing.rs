@@ -434,7 +434,7 @@ fn other_tasks_do_not_get_past_the_list_of_a_ports_clients() {
         let value = endpoints.get(&key, 0).unwrap();
         let flags = ENDPOINT_RESTRICTED;
         endpoints
-            .insert(key, EndpointValue { flags, ..value }, 0)
+            .insert(&key, &EndpointValue { flags, ..value }, 0)
             .unwrap();
     };
     let datagram = |from| ip(from, TWO_INGRESS, Body::Udp(4000, TARGET));

@@ -1,8 +1,4 @@
 //! The flow table under ordinary load: its capacity, source ports, and resets.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 mod capacity;
 mod ports;

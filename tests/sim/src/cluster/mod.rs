@@ -311,7 +311,6 @@ impl Cluster {
     /// Tasks that run on a node, whatever the managers believe.
     pub(crate) fn runs(&self, node: &NodeId) -> BTreeSet<TaskId> {
         let host = self.host_of(node);
-        host.map(|host| lock(&host.worker).in_state(TaskState::Running))
-            .unwrap_or_default()
+        host.map_or_default(|host| lock(&host.worker).in_state(TaskState::Running))
     }
 }

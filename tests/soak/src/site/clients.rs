@@ -193,7 +193,7 @@ impl Record {
         } else {
             self.acknowledged.insert(number);
         }
-        let outage = since.map(|it| it.elapsed()).unwrap_or_default();
+        let outage = since.map_or_default(|it| it.elapsed());
         self.longest_outage = self.longest_outage.max(outage);
     }
 }

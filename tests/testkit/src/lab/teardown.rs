@@ -249,8 +249,7 @@ fn shim_sockets(directory: &Path) -> Vec<PathBuf> {
 
 fn entries(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory)
-        .map(|entries| entries.flatten().map(|entry| entry.path()).collect())
-        .unwrap_or_default()
+        .map_or_default(|entries| entries.flatten().map(|entry| entry.path()).collect())
 }
 
 /// Thaws the lab's disks, because a process that waits for a frozen one cannot be killed.

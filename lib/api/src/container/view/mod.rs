@@ -115,8 +115,7 @@ impl ContainerSummary {
                 annotations: container
                     .standalone
                     .as_ref()
-                    .map(|it| it.request.host_config.annotations.clone())
-                    .unwrap_or_default(),
+                    .map_or_default(|it| it.request.host_config.annotations.clone()),
             },
             network_settings: NetworkSettings {
                 networks: network::networks(container, crate::version::CURRENT),

@@ -156,7 +156,7 @@ fn wanted(config: &EndpointConfig) -> Value {
     json!({
         "IPAMConfig": Some(ipam).filter(|ipam| !is_default(ipam)),
         "Aliases": list(&config.aliases),
-        "MacAddress": config.mac.map(mac_text).unwrap_or_default(),
+        "MacAddress": config.mac.map_or_default(mac_text),
         "DriverOpts": Some(&config.driver_options).filter(|options| !options.is_empty()),
         "GwPriority": config.gateway_priority,
     })
@@ -178,7 +178,7 @@ fn address(container: &Container, network: &ContainerNetwork) -> Value {
 }
 
 fn text(value: Option<impl ToString>) -> String {
-    value.map(|it| it.to_string()).unwrap_or_default()
+    value.map_or_default(|it| it.to_string())
 }
 
 fn dns_names<'a>(container: &'a Container, aliases: &'a [String]) -> Vec<&'a str> {

@@ -99,7 +99,7 @@ impl VolumeStandby {
     fn from_core(standby: &Standby, holder: Option<&Node>) -> Self {
         let copy = standby.copy.as_ref();
         Self {
-            node: holder.map(hostname).unwrap_or_default(),
+            node: holder.map_or_default(hostname),
             frozen_at: copy.map(|it| rfc3339(it.frozen_at)),
             freeze: copy
                 .and_then(|it| it.freeze.as_nanos().try_into().ok())
@@ -180,7 +180,7 @@ impl VolumeHome {
             moves_with_tasks: volume.moves_with_tasks(),
             message: volume.message.clone(),
             r#move: volume.moving.as_ref().map(|moving| VolumeMove {
-                target: find(&moving.target).map(hostname).unwrap_or_default(),
+                target: find(&moving.target).map_or_default(hostname),
                 phase: moving.phase.name().to_owned(),
                 done_bytes: moving.done_bytes,
                 total_bytes: moving.total_bytes,

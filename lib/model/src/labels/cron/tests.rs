@@ -109,7 +109,7 @@ fn labels_that_would_start_no_run_are_refused() {
         let pairs = pairs.map(|(name, value)| (format!("{PREFIX}{name}"), value.into()));
         spec.annotations.labels = pairs.collect();
         let refusal = check(&spec, time("2026-01-01T00:00:00Z")).err();
-        let refusal = refusal.map(|it| it.to_string()).unwrap_or_default();
+        let refusal = refusal.map_or_default(|it| it.to_string());
         assert_eq!(
             refusal.is_empty(),
             expected.is_empty(),

@@ -145,8 +145,7 @@ fn a_rule_that_cannot_be_read_is_refused() {
         };
         let text = check_service(&spec)
             .err()
-            .map(|it| it.to_string())
-            .unwrap_or_default();
+            .map_or_default(|it| it.to_string());
         assert!(
             text.contains(expected) && text.is_empty() == expected.is_empty(),
             "{value}: {text}"

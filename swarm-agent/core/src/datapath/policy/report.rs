@@ -34,7 +34,7 @@ pub(super) fn ports(proto: u8, port: u16) -> (String, Ports) {
 impl Policies<'_> {
     fn name(&self, service: Option<&ServiceId>) -> String {
         let owner = service.and_then(|id| self.owners.get(id));
-        owner.map(|it| it.name.into()).unwrap_or_default()
+        owner.map_or_default(|it| it.name.into())
     }
 
     pub(super) fn with_number(&self, number: u32) -> Option<(Scope<'_>, &Policy)> {

@@ -31,7 +31,7 @@ pub(crate) fn choose(bpffs: &Path, option: Option<u32>) -> Result<TableChoice, D
         });
     }
     let former = staging::committed(bpffs);
-    let pinned = former.as_ref().map(FlowTable::layout).unwrap_or_default();
+    let pinned = former.as_ref().map_or_default(FlowTable::layout);
     let sizes = Sizes::of_host();
     let wanted = option.unwrap_or_else(|| sizes.default_flows());
     let is_unchanged = pinned.sets == FlowLayout::sets_for(wanted);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hyper::Method;
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 use swarm_api::swarm::extensions::page::{LINKS_PATH, PATH, SESSION_PATH};
 use tokio::net::{TcpListener, TcpStream};
@@ -169,7 +169,7 @@ async fn with_the_operators_certificate_the_port_speaks_only_tls() {
 
     let mut roots = RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(swarm_http::crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)

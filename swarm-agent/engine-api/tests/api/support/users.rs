@@ -7,7 +7,7 @@ use std::{
 };
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
-use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore, pki_types::PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
 use swarm_agent_engine_api::{Role, ServerIdentity};
 use swarm_model::requests::Grant;
@@ -70,7 +70,7 @@ impl Engine {
         let mut roots = RootCertStore::empty();
         roots.add(ROOT.der().clone()).unwrap();
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(swarm_http::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)

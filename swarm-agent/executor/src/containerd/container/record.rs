@@ -109,9 +109,7 @@ impl Record {
             command: process.and_then(|it| it.args().clone()).unwrap_or_default(),
             created_at: timestamp(stored.created_at),
             stop_signal: SIGTERM,
-            cgroups_path: cgroup
-                .map(|it| it.display().to_string())
-                .unwrap_or_default(),
+            cgroups_path: cgroup.map_or_default(|it| it.display().to_string()),
             health: None,
             effective: EffectiveConfig::default(),
             isolation: Isolation {

@@ -6,6 +6,7 @@ use std::io::{self, BufWriter};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use digest_io::IoWrapper;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::json;
@@ -131,7 +132,7 @@ impl PluginPackage {
 
 /// The digest and the size of a file.
 pub(super) fn digest_of(path: &Path) -> io::Result<(String, u64)> {
-    let mut hash = Sha256::new();
+    let mut hash = IoWrapper(Sha256::new());
     let size = io::copy(&mut File::open(path)?, &mut hash)?;
-    Ok((format!("sha256:{}", hex::encode(hash.finalize())), size))
+    Ok((format!("sha256:{}", hex::encode(hash.0.finalize())), size))
 }

@@ -420,7 +420,7 @@ impl Worker {
 
 /// How many of the lines fit into one request; at least one.
 fn batch_length(lines: &VecDeque<Line>, max_lines: usize) -> usize {
-    let first = lines.front().map(|line| line.time).unwrap_or_default();
+    let first = lines.front().map_or_default(|line| line.time);
     let mut bytes = 0;
     let fitting = lines.iter().take(max_lines).take_while(|line| {
         bytes += line.text.len() + BYTES_PER_EVENT;

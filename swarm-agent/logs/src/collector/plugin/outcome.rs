@@ -57,6 +57,6 @@ impl Outcome {
 }
 
 pub(super) fn report(streams: &Path, failure: Option<&Failure>) -> io::Result<()> {
-    let line = failure.map(Failure::to_string).unwrap_or_default() + "\n";
+    let line = failure.map_or_default(Failure::to_string) + "\n";
     fifo::open(&streams.join(FIFO))?.write_all(line.as_bytes())
 }

@@ -119,7 +119,7 @@ impl Context {
                 Some(path) => input::bytes(path, MAX_TEXT)?,
                 None => input::limited("stdin", stdin, MAX_TEXT)?,
             };
-            let name = format!(".dockerfile.{:.20x}", Sha256::digest(&content));
+            let name = format!(".dockerfile.{:.20}", hex::encode(Sha256::digest(&content)));
             let hidden = if directory.join(DOCKERIGNORE).exists() {
                 ""
             } else {

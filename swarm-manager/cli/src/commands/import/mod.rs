@@ -122,7 +122,7 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
         app.warn(line)?;
     }
     // What is not selected does not make a move fail.
-    let left = Some(plan.refusals()).filter(|_| !request.selects_any());
+    let left = (!request.selects_any()).then(|| plan.refusals());
     refuse("Refused:", left.unwrap_or_default())
 }
 

@@ -152,9 +152,7 @@ pub(super) async fn until_running(
             let failed = own
                 .filter(|it| !it.status.err.is_empty())
                 .max_by_key(|it| it.version.index);
-            let why = failed
-                .map(|it| format!(": {}", it.status.err))
-                .unwrap_or_default();
+            let why = failed.map_or_default(|it| format!(": {}", it.status.err));
             let name = &service.name;
             (running < expected)
                 .then(|| format!("{running} of {expected} tasks of {name} run{why}"))

@@ -166,7 +166,7 @@ impl Switch<'_> {
         self.save_anonymous(app, group, true).await?;
         // The label also keeps the nodes of our tasks, which are about to go.
         let is_copied = |it: &Candidate| it.stage >= Stage::Copied;
-        let phase = Some(Phase::Returning).filter(|_| !group.volumes.is_empty());
+        let phase = (!group.volumes.is_empty()).then_some(Phase::Returning);
         self.park_in_docker(group, is_copied, phase).await?;
         let began = self.copy_volumes(app, group, &[]).await?;
         app.say(format_args!("Stopping {} in this swarm", group.name()))?;

@@ -81,7 +81,7 @@ fn row(volume: &VolumeHome, now: Timestamp) -> Row {
         ("Message", messages.join("; ")),
         ("Name", volume.name.clone()),
         ("Policy", volume.policy.clone()),
-        ("Size", own.map(size).unwrap_or_default()),
+        ("Size", own.map_or_default(size)),
         ("State", state.unwrap_or_else(|| volume.state.clone())),
     ];
     let fields = fields.into_iter();

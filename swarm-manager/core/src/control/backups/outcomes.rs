@@ -58,7 +58,7 @@ pub fn take_backup_outcome(
                 .iter_mut()
                 .filter(|it| it.reference == *reference)
             {
-                image.snapshot = made.map(|it| it.id.clone()).unwrap_or_default();
+                image.snapshot = made.map_or_default(|it| it.id.clone());
                 (image.attempt, image.error) = (run.number, outcome.error.clone());
             }
         }
@@ -103,7 +103,7 @@ fn prepared(
         let archive = names
             .first()
             .and_then(|it| draft.volume(it)?.backup.as_ref());
-        let group = archive.map(|it| it.group.clone()).unwrap_or_default();
+        let group = archive.map_or_default(|it| it.group.clone());
         return runs::fail(
             draft,
             &group,

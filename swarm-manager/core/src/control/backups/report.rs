@@ -46,14 +46,13 @@ pub fn backup_report(
     BackupReport {
         secret: (settings
             .as_ref()
-            .map(|it| it.secret.spec.annotations.name.clone()))
-        .unwrap_or_default(),
+            .map_or_default(|it| it.secret.spec.annotations.name.clone())),
         is_paused: backups.is_paused,
         is_requested: backups.is_requested,
         run: backups.run.clone(),
         last_success: backups.last_success,
         next_run: scheduled.and_then(|it| next_round(&backups.run, &it.schedule, now)),
-        rows: settings.map(|_| rows(store, backups)).unwrap_or_default(),
+        rows: settings.map_or_default(|_| rows(store, backups)),
         uncovered: uncovered(store),
         activities,
         restores: backups

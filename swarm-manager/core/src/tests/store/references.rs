@@ -31,7 +31,7 @@ fn second(cluster: &mut Cluster, first: Transaction, second: Transaction) -> Str
     cluster.commit(first);
     let before = cluster.store.clone();
     let refused = cluster.store.apply(cluster.commits + 1, second);
-    assert!(cluster.store.tables() == before.tables());
+    assert_eq!(cluster.store.tables(), before.tables());
     swarm_model::error::ControlError::from(refused.unwrap_err()).message
 }
 

@@ -215,7 +215,7 @@ fn a_reservation_that_no_longer_fits_moves_the_data_or_waits_while_the_old_task_
     world.set("n3", Availability::Pause);
 
     world.update(&db, |spec| {
-        spec.task.resources.reservations.memory_bytes = MOST_MEMORY
+        spec.task.resources.reservations.memory_bytes = MOST_MEMORY;
     });
     assert_eq!(world.places(&db), ["n2"]);
 

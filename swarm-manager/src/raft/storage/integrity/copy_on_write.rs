@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 const PAGE: u64 = 4096;
 
@@ -77,14 +77,14 @@ fn outside() -> io::Error {
 }
 
 impl StorageBackend for CopyOnWrite {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.layer.lock().len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let layer = self.layer.lock();
         if offset + out.len() as u64 > layer.len {
-            return Err(outside());
+            return Err(outside().into());
         }
         let len = out.len();
         let mut rest = out;
@@ -94,10 +94,11 @@ impl StorageBackend for CopyOnWrite {
             part.copy_from_slice(page.get(within..within + count).ok_or_else(outside)?);
             rest = left;
             Ok(())
-        })
+        })?;
+        Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut layer = self.layer.lock();
         let layer = &mut *layer;
         if len < layer.len {
@@ -115,11 +116,11 @@ impl StorageBackend for CopyOnWrite {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut layer = self.layer.lock();
         layer.len = layer.len.max(offset + data.len() as u64);
         let mut rest = data;
@@ -132,6 +133,7 @@ impl StorageBackend for CopyOnWrite {
             layer.pages.insert(number, page);
             rest = left;
             Ok(())
-        })
+        })?;
+        Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use redb::{Database, ReadableDatabase as _};
+use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 
 use super::fixture::{fill, observe};
 use crate::raft::storage::{LOG, META, StateDb, database_file};

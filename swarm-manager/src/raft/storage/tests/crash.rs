@@ -15,7 +15,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use redb::{Database, StorageBackend, backends::FileBackend, backends::InMemoryBackend};
+use redb::{
+    BackendError, Database, StorageBackend, backends::FileBackend, backends::InMemoryBackend,
+};
 
 use super::fixture::{Expected, after, carry_out, observe, open_with_journal, steps};
 use crate::raft::storage::{
@@ -77,27 +79,27 @@ impl Disk {
 struct Volatile(Arc<Mutex<Disk>>);
 
 impl StorageBackend for Volatile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().current.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let disk = self.0.lock();
         let start = usize::try_from(offset).unwrap();
         let end = start + out.len();
         let found = disk.current.get(start..end);
-        out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(found.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut disk = self.0.lock();
         disk.tick()?;
         disk.current.resize(usize::try_from(len).unwrap(), 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut disk = self.0.lock();
         disk.tick()?;
         disk.durable = disk.current.clone();
@@ -105,7 +107,7 @@ impl StorageBackend for Volatile {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut disk = self.0.lock();
         let alive = disk.tick();
         let start = usize::try_from(offset).unwrap();
@@ -125,7 +127,7 @@ impl StorageBackend for Volatile {
 impl Device for Volatile {
     fn store(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write(offset, bytes)?;
-        self.sync_data()
+        Ok(self.sync_data()?)
     }
 }
 
@@ -230,25 +232,25 @@ impl KillingBackend {
 }
 
 impl StorageBackend for KillingBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.tick();
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.tick(); // before the sync, the file has the writes, but none is acknowledged
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.tick();
         // written in two halves, so that a kill can also leave a partial write
         let (first, second) = data.split_at(data.len() / 2);
@@ -278,7 +280,7 @@ fn crash_child() {
         .open(database_file(dir))
         .unwrap();
     let backend = KillingBackend {
-        file: FileBackend::new(file).unwrap(),
+        file: FileBackend::new(file),
         operations: AtomicUsize::new(0),
         fatal,
     };

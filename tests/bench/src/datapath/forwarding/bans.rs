@@ -45,7 +45,7 @@ pub(crate) fn measure(rounds: u32) -> Result<Vec<Row>> {
         take_turns(&mut all, &mut Traffic::of(case), rounds, |index| {
             let words = [(index <= PLAIN).into(); PAGE_WORDS];
             let mut all = switches.iter_mut();
-            Ok(all.try_for_each(|switch| switch.set(SWITCH, BanFilterPage { words }, 0))?)
+            Ok(all.try_for_each(|switch| switch.set(SWITCH, &BanFilterPage { words }, 0))?)
         })?;
     }
     let rows = ROWS.map(|(name, ours, case)| {

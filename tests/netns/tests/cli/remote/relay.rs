@@ -17,7 +17,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsAcceptor,
-    rustls::{RootCertStore, ServerConfig, crypto::ring, server::WebPkiClientVerifier},
+    rustls::{RootCertStore, ServerConfig, server::WebPkiClientVerifier},
 };
 
 pub(super) const PLAIN_PORT: u16 = 2375;
@@ -68,7 +68,10 @@ fn identity(name: &str, issuer: Option<&Identity>) -> Identity {
 }
 
 fn acceptor(ca: &Identity, server: &Identity) -> TlsAcceptor {
-    let (provider, mut roots) = (Arc::new(ring::default_provider()), RootCertStore::empty());
+    let (provider, mut roots) = (
+        Arc::new(swarm_http::crypto_provider()),
+        RootCertStore::empty(),
+    );
     roots.add(ca.der().clone()).unwrap();
     let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
     let key = server.key().serialize_der().try_into().unwrap();

@@ -101,7 +101,7 @@ impl Replication {
             let frozen = member.passed.frozen.as_ref();
             Snapshot {
                 volume: member.name().into(),
-                time: frozen.map(|frozen| frozen.at).unwrap_or_default(),
+                time: frozen.map_or_default(|frozen| frozen.at),
                 group: self.names().map(Into::into).collect(),
                 space: member.copy_bytes,
                 bytes: member.data_bytes,

@@ -101,9 +101,7 @@ impl Member {
     /// The labels that the volume had at the freeze.
     pub(super) fn frozen_labels(&self) -> Labels {
         let frozen = self.passed.frozen.as_ref();
-        frozen
-            .map(|frozen| frozen.labels.clone())
-            .unwrap_or_default()
+        frozen.map_or_default(|frozen| frozen.labels.clone())
     }
 
     pub(super) fn incoming(&self, is_complete: bool) -> Incoming {
@@ -122,9 +120,7 @@ impl Member {
         Generation {
             id: volume.id.clone(),
             cycle: self.cycle(),
-            group: standby
-                .map(|standby| standby.group.clone())
-                .unwrap_or_default(),
+            group: standby.map_or_default(|standby| standby.group.clone()),
             frozen_at: frozen.at,
             freeze: frozen.length,
             bytes: self.passed.bytes,

@@ -192,7 +192,7 @@ pub(crate) async fn unlock_key(State(api): State<Api>) -> HandlerResult {
     manager(&api).await?;
     let key = api.control.unlock_key().await?;
     ok(&UnlockKey {
-        unlock_key: key.map(|key| key.to_human()).unwrap_or_default(),
+        unlock_key: key.map_or_default(|key| key.to_human()),
     })
 }
 

@@ -101,7 +101,7 @@ fn failed_run(store: &Store, service: &Service) -> Option<Problem> {
 
 fn missed_run(service: &Service) -> Option<Problem> {
     let cron = service.cron.as_ref()?;
-    let last_start = cron.last_run.map(|run| run.started_at).unwrap_or_default();
+    let last_start = cron.last_run.map_or_default(|run| run.started_at);
     let since = cron.missed.filter(|at| *at > cron.since.max(last_start))?;
     let found = problem(service, ProblemKind::RunMissed, "a run was missed");
     Some(Problem {
