@@ -18,7 +18,11 @@ impl Found {
     /// The record, unless there is no flow.
     #[inline(always)]
     pub fn flow(&self) -> Option<&'static Shared<Flow>> {
-        flow(self.slot).filter(|_| self.way.is_live())
+        // After the lookup, LLVM would test the bit by masking the pointer, which no verifier accepts.
+        if !self.way.is_live() {
+            return None;
+        }
+        flow(self.slot)
     }
 
     /// Whether the slot still has this flow. A copy of the record is valid if so afterwards.
