@@ -1,8 +1,4 @@
 //! The frames that the programs copy during a capture.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use aya::maps::{Array, MapData, RingBuf};
 use swarm_abi::Addr;

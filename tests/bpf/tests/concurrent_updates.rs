@@ -1,10 +1,6 @@
 //! Maps change while packets pass. The kernel gives the memory of an entry that was removed to the
 //! next one at once, also while a program still reads it. A program must neither act on another
 //! key's value, nor miss an entry that is being replaced or moved.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,9 +1,5 @@
 //! The flow cache of the tc programs: a packet gets from it what the slow path would give it, and
 //! is still checked, tracked and counted.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};

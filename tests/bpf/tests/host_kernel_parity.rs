@@ -1,9 +1,5 @@
 //! The kernel and the host run the same programs: the same packets in the same order give the same
 //! results, bytes, counters and flows.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use nix::sched::{CloneFlags, unshare};
 

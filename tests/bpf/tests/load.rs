@@ -1,8 +1,4 @@
 //! Every program passes the verifier, and every map has the entry sizes that user space expects.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use aya::maps::MapInfo;
 use aya_obj::btf::BtfKind;

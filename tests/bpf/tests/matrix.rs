@@ -1,9 +1,5 @@
 //! The traffic matrix with real sockets: long segments, round-trip times and retransmissions.
 //! `tests/packets` has its routes and limits.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

@@ -1,9 +1,5 @@
 //! Non-linear socket buffers, whose headers are spread over several fragments: the programs pull
 //! them into the linear part and treat them like any other packet.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;

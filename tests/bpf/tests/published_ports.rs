@@ -1,9 +1,5 @@
 //! Published ports: allow-lists, affinity, DSR, and the rejection of clients when there is no
 //! backend.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read as _, Write as _};

@@ -1,8 +1,4 @@
 //! Expected results of `tc_task_ingress`, the program for packets that a task sends, on node a.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use swarm_abi::config::DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT;
 use swarm_abi::flow::vip_client_port;

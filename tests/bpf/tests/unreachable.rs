@@ -1,8 +1,4 @@
 //! A task learns that a destination is unreachable, as it does under Docker.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::io::ErrorKind;
 use std::net::TcpStream;

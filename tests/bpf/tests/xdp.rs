@@ -1,9 +1,5 @@
 //! Packets that only pass a node take the XDP fast path, and everything else goes on to the tc
 //! programs.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};

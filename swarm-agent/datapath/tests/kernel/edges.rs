@@ -21,9 +21,9 @@ fn pinned(host: &Host, name: &str) -> Map {
 fn count<K: aya::Pod, V: aya::Pod>(host: &Host, name: &str, key: K, value: V) -> u64 {
     let cpus = aya::util::nr_cpus().unwrap();
     let mut map = PerCpuHashMap::<_, K, V>::try_from(pinned(host, name)).unwrap();
-    let values = vec![value; cpus].try_into().unwrap();
-    map.insert(key, values, 0).unwrap();
-    cpus as u64
+    let values = vec![value; cpus.get() as usize].try_into().unwrap();
+    map.insert(&key, values, 0).unwrap();
+    cpus.get().into()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn a_removed_edge_returns_its_last_counts_and_frees_its_quotas() {
         let mut quotas: HashMap<_, EdgeQuotaKey, EdgeQuota> =
             HashMap::try_from(pinned(host, names::EDGE_QUOTAS)).unwrap();
         for (key, quota) in edge_quotas(&[edge, kept]) {
-            quotas.insert(key, quota, 0).unwrap();
+            quotas.insert(&key, &quota, 0).unwrap();
         }
 
         let idle = IdleEdges {

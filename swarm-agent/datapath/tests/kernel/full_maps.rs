@@ -73,7 +73,7 @@ fn evicted_flows_are_counted() {
         let table = fill(host, Kind::Vip, 0..FLOWS, 0);
         let mut evictions: PerCpuArray<_, Evictions> =
             PerCpuArray::try_from(pinned(host, names::EVICTIONS)).unwrap();
-        let per_cpu = vec![Evictions { flows: 7 }; aya::util::nr_cpus().unwrap()];
+        let per_cpu = vec![Evictions { flows: 7 }; aya::util::nr_cpus().unwrap().get() as usize];
         let evicted = 7 * per_cpu.len() as u64;
         evictions.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
         let map_usage = || {

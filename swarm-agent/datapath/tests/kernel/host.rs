@@ -168,7 +168,8 @@ pub(crate) fn plan(tasks: &[(u8, u32)]) -> DesiredMaps {
 
 /// Ids of the programs on an interface's ingress.
 pub(crate) fn programs_on(ifname: &str) -> Vec<u32> {
-    let (_, programs) = SchedClassifier::query_tcx(ifname, TcAttachType::Ingress).unwrap();
+    let ifindex = nix::net::if_::if_nametoindex(ifname).unwrap();
+    let (_, programs) = SchedClassifier::query_tcx(ifindex, TcAttachType::Ingress).unwrap();
     programs
         .iter()
         .map(aya::programs::ProgramInfo::id)

@@ -154,12 +154,12 @@ fn damage_in_the_kernel_is_found_and_repaired() {
         let endpoint = *desired.endpoints.keys().next().unwrap();
         table::<Endpoints>(host, "").remove(&endpoint).unwrap();
         let other_slots = Maglev::kernel_value(&vec![6; MAGLEV_SIZE]);
-        let slots = table::<Maglev>(host, "").insert(Maglev::kernel_key(&9), other_slots, 0);
+        let slots = table::<Maglev>(host, "").insert(&Maglev::kernel_key(&9), &other_slots, 0);
         slots.unwrap();
         let unknown_peer = PeerKey {
             node: Addr::v4([203, 0, 113, 9]),
         };
-        (table::<Peers>(host, "").insert(unknown_peer, PeerValue::default(), 0)).unwrap();
+        (table::<Peers>(host, "").insert(&unknown_peer, &PeerValue::default(), 0)).unwrap();
 
         let found = datapath.verify(&desired, false).unwrap();
         let kinds: Vec<_> = found.differences.iter().map(|d| (d.map, d.kind)).collect();
@@ -229,7 +229,7 @@ fn a_plan_counts_once_it_is_published_wherever_its_writer_dies() {
         let mut meta: Array<_, Meta> = Array::try_from(pinned(host, names::META)).unwrap();
         let before = meta.get(&0, 0).unwrap();
         let flips = before.flips + 1;
-        meta.set(0, Meta { flips, ..before }, 0).unwrap();
+        meta.set(0, &Meta { flips, ..before }, 0).unwrap();
         assert_eq!(open().entries::<Peers>().unwrap()[&peer], peer_with(3));
         open().settle().unwrap();
         assert_eq!(copies(host), ([Some(3); 2], false));

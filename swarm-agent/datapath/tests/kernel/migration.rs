@@ -109,7 +109,7 @@ fn a_resize_keeps_every_flow_also_if_it_is_interrupted_or_too_small() {
         insert(&former, (0..2_000).map(connection));
         let edge_flows =
             || HashMap::<_, u64, [u32; 4]>::try_from(map(host, names::EDGE_FLOWS)).unwrap();
-        edge_flows().insert(7_u64, [1; 4], 0).unwrap();
+        edge_flows().insert(&7_u64, &[1; 4], 0).unwrap();
 
         let too_small = DataPath::open(sized(host, 1_024)).unwrap();
         assert_eq!(too_small.warnings().count(), 1);

@@ -117,7 +117,7 @@ fn the_data_path_of_a_release_below_the_floor_is_refused_and_keeps_running() {
             former_sets: 8,
             ..FlowLayout::default()
         };
-        table.set(0, layout, 0).unwrap();
+        table.set(0, &layout, 0).unwrap();
         table.pin(former.join(names::FLOW_LAYOUT)).unwrap();
         check_refused(names::FLOW_LAYOUT);
 
@@ -289,7 +289,7 @@ fn filters_do_where_the_kernel_has_no_tcx() {
         };
         let sent = send_through_restarts(host, &config, 0);
         assert!(sent > 0);
-        let (_, tcx) = SchedClassifier::query_tcx("under0", TcAttachType::Ingress).unwrap();
+        let (_, tcx) = SchedClassifier::query_tcx(c"under0", TcAttachType::Ingress).unwrap();
         assert!(tcx.is_empty());
     });
 }

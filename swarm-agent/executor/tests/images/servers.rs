@@ -147,7 +147,7 @@ async fn login_failure(tls: Option<TlsAcceptor>, files: &[(&str, String)], liste
     let user = RegistryCredentials::AccessToken("t".into());
     let found = within(log_in(&front.address, &user, &registries)).await;
     assert_eq!(front.seen("").is_empty(), found.is_err(), "{found:?}");
-    found.err().map(|it| it.to_string()).unwrap_or_default()
+    found.err().map_or_default(|it| it.to_string())
 }
 
 /// Docker Hub is a server of the test here, to which the proxy leads.

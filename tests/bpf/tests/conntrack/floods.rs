@@ -1,9 +1,5 @@
 //! What floods of single segments at a published port achieve, and what they must leave to real
 //! clients.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::ops::Range;
 use std::time::Instant;

@@ -1,10 +1,5 @@
 //! Conntrack: translated connections live as long as their two ends want, whatever else passes.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
-
 mod client_quotas;
 mod floods;
 mod stale_flows;

@@ -1,8 +1,4 @@
 //! Banned clients reach no published port.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use swarm_abi::maps::INGRESS_FORWARD_VNI;
 use swarm_abi::verdict::{DropReason, Program};

@@ -1,9 +1,5 @@
 //! What a task must not reach, tried with real sockets: networks it is not on, and the nodes
 //! themselves.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;

@@ -1,9 +1,5 @@
 //! A task with a policy, in both families. Each connection between two addresses is judged by
 //! itself.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use swarm_abi::maps::{
     ENDPOINT_PROTECTED, EndpointKey, EndpointValue, FIRST_PEER, InterfaceKey, InterfaceValue,

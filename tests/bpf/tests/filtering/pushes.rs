@@ -1,8 +1,4 @@
 //! A published port sends nothing more to a client that it no longer admits.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::net::UdpSocket;
 

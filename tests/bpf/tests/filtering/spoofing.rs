@@ -1,9 +1,5 @@
 //! Spoofing and evasion: by a task with every right over its own interfaces, by a client with a
 //! forged address, and by a container on a bridge of the node.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::net::UdpSocket;
 

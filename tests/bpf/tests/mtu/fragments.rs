@@ -1,8 +1,4 @@
 //! Datagrams longer than the tunnel's MTU arrive whole through every translation.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::net::UdpSocket;
 

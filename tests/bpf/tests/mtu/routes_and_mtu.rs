@@ -1,8 +1,4 @@
 //! The node's routing table decides how packets leave it, and routers report the path MTU.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,8 +1,4 @@
 //! SNAT of outbound connections: what `tc_task_ingress` makes of their packets.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 mod preferred_ports;
 

@@ -115,7 +115,7 @@ pub(crate) fn text(rows: &[Row]) -> String {
             tally.failed_open,
             tally.delayed,
             tally.gap.as_millis(),
-            row.target.map(Target::text).unwrap_or_default()
+            row.target.map_or_default(Target::text)
         );
         writeln!(text, "{}", line.trim_end()).expect(NO_ERROR);
         // A loss that should not have been may never come again.
