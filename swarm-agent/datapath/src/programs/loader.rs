@@ -10,7 +10,7 @@ use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use aya::maps::MapInfo;
+use aya::maps::{MapInfo, MapType};
 use aya::programs::{CgroupSockAddr, Program, ProgramError, SchedClassifier, SockOps, Xdp};
 use aya::{Ebpf, EbpfLoader};
 use aya_obj::Object;
@@ -195,6 +195,10 @@ fn load_object(
     }
     for (pin, name) in pins {
         loader.map_pin_path(name, pin.as_path());
+        // A pinned map keeps its capacity, also after the host's memory has changed.
+        if let Ok(pinned) = MapInfo::from_pin(pin) {
+            loader.map_max_entries(name, pinned.max_entries());
+        }
     }
     Ok(loader.load(OBJECT)?)
 }
@@ -247,8 +251,7 @@ fn program<'a>(ebpf: &'a mut Ebpf, name: &'static str) -> Result<&'a mut Program
     })
 }
 
-/// Removes pinned maps that do not match the object. aya 0.14 re-uses a pinned map without
-/// comparing type and sizes, and would read beyond the end of its values. The name of the directory
+/// Removes pinned maps that do not match the object, which aya would refuse. The name of the directory
 /// already depends on the structs; this function detects another kind of map or another capacity.
 fn discard_foreign_maps(bpffs: &Path) -> Result<(), DataPathError> {
     let (mut singles, mut others): (Vec<_>, Vec<_>) = names::ALL
@@ -333,13 +336,16 @@ fn copy_edge_flows(former: &OwnedFd, bpffs: &Path) -> io::Result<()> {
 }
 
 fn matches_pin(wanted: &aya_obj::Map, pin: &Path, any_capacity: bool) -> bool {
+    // The object has the type of a ring buffer's records, and the kernel no size of values.
+    let is_ring_buffer = wanted.map_type() == MapType::RingBuf as u32;
     MapInfo::from_pin(pin).is_ok_and(|info| {
         let same_type = info
             .map_type()
             .is_ok_and(|kind| kind as u32 == wanted.map_type());
         same_type
+            && info.map_flags() == wanted.map_flags()
             && info.key_size() == wanted.key_size()
-            && info.value_size() == wanted.value_size()
+            && (is_ring_buffer || info.value_size() == wanted.value_size())
             && (any_capacity || info.max_entries() == wanted.max_entries())
     })
 }

@@ -215,6 +215,30 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
 }
 
 #[test]
+fn a_map_keeps_the_capacity_that_the_hosts_former_memory_has_allowed() {
+    on_a_fresh_host("memory", |host| {
+        drop(DataPath::open(host.config.clone()).unwrap());
+        let pin = host.config.bpffs.join(PIN_DIRECTORY).join(names::PATH_MTUS);
+        let full = MapInfo::from_pin(&pin).unwrap();
+        let half = aya_obj::Map::new_from_params(
+            full.map_type().unwrap() as u32,
+            full.key_size(),
+            full.value_size(),
+            full.max_entries() / 2,
+            full.map_flags(),
+        );
+        std::fs::remove_file(&pin).unwrap();
+        let half = MapData::create(half, "half", None).unwrap();
+        half.pin(&pin).unwrap();
+
+        let restarted = DataPath::open(host.config.clone()).unwrap();
+        let kept = MapInfo::from_pin(&pin).unwrap();
+        assert_eq!(kept.id(), half.info().unwrap().id());
+        restarted.destroy().unwrap();
+    });
+}
+
+#[test]
 fn an_upgrade_keeps_the_flows_of_policies_unless_their_entries_differ() {
     on_a_fresh_host("inherit", |host| {
         let pins = host.config.bpffs.join(PIN_DIRECTORY);
