@@ -99,6 +99,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_program_keeps_its_capabilities() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("ping");
@@ -109,6 +110,8 @@ mod tests {
         setxattr(&path, name, &set.concat(), XattrFlags::empty()).unwrap();
 
         punch_holes(directory.path());
-        assert_eq!(getxattr(&path, name, &mut [0_u8; 0]), Ok(20));
+        let mut kept = [0_u8; 20];
+        getxattr(&path, name, &mut kept).unwrap();
+        assert_eq!(kept[..], set.concat());
     }
 }

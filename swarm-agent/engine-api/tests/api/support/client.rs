@@ -82,7 +82,7 @@ pub(crate) async fn exchange(
         request = request.header("host", "docker");
     }
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     let body = Full::new(Bytes::from(body.unwrap_or_default()));
     let response = sender
