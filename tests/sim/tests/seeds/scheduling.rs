@@ -7,7 +7,7 @@ use swarm_tests_sim::{Feature, Options, Outcome, Sabotage, run};
 /// The third seed has tiny transactions.
 const SEEDS: Range<u64> = 0..4;
 /// Together these seeds meet every case that the test of the mixed scenario requires.
-const MIXED_GATE_SEEDS: [u64; 8] = [0, 1, 2, 3, 4, 5, 6, 28];
+const MIXED_GATE_SEEDS: [u64; 8] = [0, 1, 2, 3, 4, 5, 6, 18];
 
 pub(super) fn outcome(feature: Feature, seed: u64, sabotage: Option<Sabotage>) -> Outcome {
     run(Options {
