@@ -218,7 +218,8 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
 fn a_map_keeps_the_capacity_that_the_hosts_former_memory_has_allowed() {
     on_a_fresh_host("memory", |host| {
         drop(DataPath::open(host.config.clone()).unwrap());
-        let pin = host.config.bpffs.join(PIN_DIRECTORY).join(names::PATH_MTUS);
+        let pins = host.config.bpffs.join(PIN_DIRECTORY);
+        let pin = pins.join(names::POLICY_FLOWS);
         let full = MapInfo::from_pin(&pin).unwrap();
         let half = aya_obj::Map::new_from_params(
             full.map_type().unwrap() as u32,
