@@ -132,12 +132,29 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     ended = crate::engine::serve_metrics(api, metrics) => ended?,
     ended = crate::engine::admin::serve(host, managed, maintenance) => ended?,
     () = return_memory() => {}
+    () = feed_watchdog() => {}
     () = moved.cancelled() => return Ok(Ended::AddressChanged),
     _ = terminate.recv() => info!("SIGTERM: exiting; tasks and the manager keep running"),
     _ = interrupt.recv() => info!("interrupted: exiting; tasks and the manager keep running"),
     }
     network.hand_over_resolvers().await;
     Ok(Ended::Signal)
+}
+
+/// Has systemd restart an agent that is stalled, if the unit has `WatchdogSec`.
+async fn feed_watchdog() {
+    let Some(limit) = sd_notify::watchdog_enabled() else {
+        return std::future::pending().await;
+    };
+    loop {
+        // A task of its own shows that the runtime's workers get on too.
+        let pause = swarm_loops::spawn("watchdog", tokio::time::sleep(limit / 4));
+        if pause.await.is_ok()
+            && let Err(error) = sd_notify::notify(&[NotifyState::Watchdog])
+        {
+            warn!(%error, "cannot notify systemd's watchdog; it may restart the agent");
+        }
+    }
 }
 
 /// Returns memory that is not used any more to the system. The C library keeps what a thread has

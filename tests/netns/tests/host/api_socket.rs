@@ -121,6 +121,7 @@ fn activate(host: &Host, listener: &UnixListener, notify: &Path, journal: &File)
         .arg(agent.get_program())
         .args(agent.get_args())
         .env("NOTIFY_SOCKET", notify)
+        .env("WATCHDOG_USEC", "400000")
         .env(
             "JOURNAL_STREAM",
             format!("{}:{}", stream.dev(), stream.ino()),
@@ -147,8 +148,14 @@ fn under_systemd_the_agent_takes_the_socket_says_when_it_is_ready_and_logs_prior
         let waiting = ping(&host.socket());
         let mut agent = activate(host, &listener, &path, &journal);
         let mut text = [0; 64];
-        let length = notifications.recv(&mut text).unwrap();
-        assert_eq!(&text[..length], b"READY=1\n");
+        let mut next = || {
+            let length = notifications.recv(&mut text).unwrap();
+            text[..length].to_vec()
+        };
+        // The agent of the first round may have left signs of life.
+        let first = std::iter::repeat_with(&mut next).find(|text| text != b"WATCHDOG=1\n");
+        assert_eq!(first.unwrap(), b"READY=1\n");
+        assert_eq!(next(), b"WATCHDOG=1\n");
         assert!(reply(waiting).ends_with("OK"));
         assert_eq!(keepers(host), [0; 0]);
         agent.kill().unwrap();
