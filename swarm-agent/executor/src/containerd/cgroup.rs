@@ -108,7 +108,7 @@ pub(crate) fn is_empty(cgroups_path: &str) -> bool {
     processes(cgroups_path).is_empty()
 }
 
-fn processes(cgroups_path: &str) -> Vec<Pid> {
+pub(crate) fn processes(cgroups_path: &str) -> Vec<Pid> {
     let [memory, v2] = directories(cgroups_path);
     // With version 1 the memory controller is optional; the runtime insists on that of devices.
     let devices = Path::new("/sys/fs/cgroup/devices").join(directory(cgroups_path));

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use containerd_client::services::v1::snapshots::{Kind, ListSnapshotsRequest};
+use futures::future::join_all;
 
 use super::container::{create::GC_ROOT, record::Record};
 use super::image::unpack::EXTRACT_PREFIX;
@@ -50,6 +51,11 @@ impl Engine {
             .map(|stored| stored.snapshot_key.as_str())
             .collect();
         tolerate("list snapshots", self.clean_up_snapshots(&used).await)?;
+        let ids = self.containers.directories().ids()?;
+        let forgotten = ids.iter().filter(|id| !known.contains(id.as_str()));
+        for ended in join_all(forgotten.map(|id| self.end_forgotten(id))).await {
+            tolerate("stop a forgotten container", ended)?;
+        }
         self.clean_up_directories(&known)?;
         for id in self.secrets.ids()? {
             if !known.contains(id.as_str()) {

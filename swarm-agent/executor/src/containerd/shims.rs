@@ -74,6 +74,14 @@ pub(super) fn init_pid(socket: &Path, namespace: &str, container: &str) -> Optio
     pid.trim().parse().ok().map(Pid::from_raw)
 }
 
+/// The processes that were started from outside the given ones: a container's first, and those of `exec`.
+pub(super) fn without_parent_among(processes: &[Pid]) -> impl Iterator<Item = Pid> {
+    processes.iter().copied().filter(|process| {
+        let parent = parent_of(Path::new(&format!("/proc/{process}")));
+        parent.is_some_and(|parent| !processes.contains(&Pid::from_raw(parent)))
+    })
+}
+
 /// Whether no process has this one as its parent.
 fn is_childless(pid: i32) -> bool {
     let mut others = fs::read_dir("/proc").into_iter().flatten().flatten();

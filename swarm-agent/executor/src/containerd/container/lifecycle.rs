@@ -35,7 +35,7 @@ impl Engine {
             match self.end(id).await {
                 // containerd is being restarted; the container is not.
                 Err(Error::Unreachable { .. }) => tokio::time::sleep(RECONNECT_DELAY).await,
-                known => return known,
+                known => return self.unless_forgotten(id, known).await,
             }
         }
     }
@@ -309,7 +309,8 @@ impl Engine {
         // A start that is in progress must end first. Otherwise the container would run after it
         // was reported as stopped.
         drop(self.lock_to_end(id).await);
-        let record = self.containers.record(id).await?;
+        let record = self.containers.record(id).await;
+        let record = self.unless_forgotten(id, record).await?;
         let grace = grace.unwrap_or_else(|| stop_grace_period(&record.setup.spec));
         let had_ended = self.containers.directory(id).history().exit.is_some();
         self.kill_if_running(id, record.stop_signal).await?;
@@ -342,6 +343,7 @@ impl Engine {
         let inspecting = self.lock_to_end(id).await;
         let (stored, task) = tokio::join!(self.containers.stored(id), self.containers.task(id));
         if let Err(Error::NoSuchContainer { .. }) = stored {
+            self.end_forgotten(id).await?;
             // An earlier deletion may have been interrupted after containerd's object was gone.
             self.remove_files(id, &self.config.snapshotter).await?;
         }

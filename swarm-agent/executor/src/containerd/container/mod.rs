@@ -6,6 +6,7 @@
 //! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
 //! | `oom_scores` | memory reservations on hosts without negative OOM scores |
 //! | `interrupts` | how a stop ends a start that waits for a plugin |
+//! | `forgotten` | containers that run on after containerd has lost its records |
 //! | `unfinished` | operations in which a call has got no reply |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
@@ -21,6 +22,7 @@ pub(crate) mod create;
 pub(crate) mod diff;
 pub(crate) mod exec;
 pub(crate) mod files;
+mod forgotten;
 pub(crate) mod health;
 pub(crate) mod interrupts;
 pub(crate) mod lifecycle;
