@@ -135,11 +135,25 @@ const KEPT: [(&str, &[&str]); 12] = [
     ("RootRotation", &["key_pem"]),
     (
         "Service",
-        &["slot_nodes", "rebalance", "author", "has_untried_change"],
+        &[
+            "slot_nodes",
+            "inherited_volumes",
+            "rebalance",
+            "author",
+            "has_untried_change",
+        ],
     ),
     ("StartHold", &["is_repaired"]),
-    // Managers show it in the status.
-    ("Task", &["volume_warning", "missing_data", "rebalanced"]),
+    // Managers show the first two in the status, and nodes get the last as mounts.
+    (
+        "Task",
+        &[
+            "volume_warning",
+            "missing_data",
+            "rebalanced",
+            "inherited_volumes",
+        ],
+    ),
     // Agents note them.
     ("ServiceInfo", &["removed", "former"]),
 ];

@@ -175,5 +175,6 @@ pub(crate) fn task(name: &str) -> Task {
         volume_warning: String::new(),
         rebalanced: false,
         excused: false,
+        inherited_volumes: Vec::new(),
     }
 }

@@ -276,7 +276,12 @@ impl ContainerDir {
         self.path.join("log-shim.json")
     }
 
-    /// Has the data of a task's anonymous volumes, by the number of their mount.
+    /// Exists if the task's anonymous volumes are to outlive the container.
+    pub(crate) fn keeps_volumes(&self) -> PathBuf {
+        self.path.join("keeps-volumes")
+    }
+
+    /// Has the anonymous volumes of a task from before 0.7.0, by the number of their mount.
     pub(crate) fn anonymous_volumes(&self) -> PathBuf {
         self.path.join("volumes")
     }

@@ -21,6 +21,7 @@ use swarm_model::volumes::{kind_of_command, tunes_image_command};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec};
+use crate::task_volumes::{self, Origin};
 use crate::{ContainerFiles, Error, ImageStore, Limit, PluginVolumes, Timestamp, Volume};
 
 /// Runs containers. Every call may be repeated after a failure; no call leaves anything behind when
@@ -124,12 +125,23 @@ pub trait Executor: ImageStore + fmt::Debug {
         std::future::pending().await
     }
     /// Removes a container with its log; `force` kills it first. The anonymous volumes of a task go
-    /// with it; those of a standalone container have names, and stay.
+    /// with it, unless the swarm has recorded them or another container has them. Those of a
+    /// standalone container stay.
     async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error>;
-    /// Gives names to the anonymous volumes of a task that have files, so that they outlive the
-    /// [`Self::delete`] that follows.
+    /// Lets the anonymous volumes of a task that have files outlive the [`Self::delete`] that follows.
     async fn keep_anonymous_volumes(&self, _id: &ContainerId) -> Result<(), Error> {
         Ok(())
+    }
+    /// The names of a task's own anonymous volumes, by target.
+    async fn anonymous_volumes(
+        &self,
+        _task: &Container,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        Ok(BTreeMap::new())
+    }
+    /// Whether a container has bind mounts with data, and all are on network file systems.
+    async fn has_network_binds(&self, _spec: &ContainerSpec) -> bool {
+        false
     }
     /// Whether the node has the directory of a container. One that has it and is not listed was
     /// never deleted, and returns with containerd's disk.
@@ -382,8 +394,12 @@ pub struct Container {
 }
 
 impl Container {
-    /// The first path at which its image declares a volume, and its specification mounts nothing.
+    /// The first path at which its image declares a volume, and its service mounts nothing.
     pub fn image_volume(&self) -> Option<&String> {
+        let mut own = task_volumes::named(&self.id, &self.spec);
+        if let Some((target, ..)) = own.find(|(.., origin)| *origin == Origin::Image) {
+            return Some(target);
+        }
         let is_mounted = |path: &String| {
             let mut targets = self.spec.mounts.iter().map(|mount| &mount.target);
             targets.any(|target| Path::new(target) == Path::new(path))

@@ -32,6 +32,7 @@ mod oci;
 mod secrets_tmpfs;
 mod signal;
 mod spec;
+mod task_volumes;
 
 pub use swarm_agent_copier as copier;
 pub use swarm_agent_images::registry::{

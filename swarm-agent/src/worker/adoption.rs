@@ -14,7 +14,7 @@ use swarm_model::{
 };
 use tracing::{error, info};
 
-use super::{Worker, runner::Runner, spec};
+use super::{Worker, runner::Runner, spec, volumes::describe_data};
 use crate::{
     network::Network,
     state::{LocalTask, LocalTasks},
@@ -68,9 +68,10 @@ impl Worker {
             // The stored states of earlier releases lack these.
             if let Some(status) = &mut local.status.container
                 && let Some((_, container)) = found
+                && !local.status.state.is_terminal()
+                && let Err(problem) = describe_data(&*self.host.executor, container, status).await
             {
-                status.image_volume |= container.image_volume().is_some();
-                status.program_kind = container.program_kind();
+                error!(error = %problem, name = container.name, "cannot list a task's anonymous volumes; its next task starts without them");
             }
             let state = adopt(local.status.state, found.map(|(state, _)| *state));
             if state == TaskState::Failed && local.status.state != TaskState::Failed {

@@ -227,6 +227,7 @@ mod tests {
             volume_warning: String::new(),
             rebalanced: false,
             excused: false,
+            inherited_volumes: Vec::new(),
         }
     }
 }

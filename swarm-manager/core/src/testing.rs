@@ -52,6 +52,8 @@ pub(crate) struct Cluster {
     pub(crate) conduct: Conduct,
     /// Nodes whose agents do not respond.
     pub(crate) silent: Vec<NodeId>,
+    /// Nodes whose hosts reply to probes although their agents are silent.
+    pub(crate) stalled: Vec<NodeId>,
     /// Nodes on which every start fails, with the culprit that their agents name.
     pub(crate) broken: Vec<(NodeId, Culprit)>,
     /// Nodes whose kernels are not programmed.
@@ -76,6 +78,7 @@ impl Cluster {
             tasks_made: 0,
             conduct: healthy,
             silent: Vec::new(),
+            stalled: Vec::new(),
             stuck: Vec::new(),
             busy: Vec::new(),
             broken: Vec::new(),
@@ -192,6 +195,11 @@ impl Cluster {
                 }
             }
             self.settle();
+            for node in self.leader.take_host_probes().into_keys() {
+                if self.stalled.contains(&node) {
+                    self.leader.host_replied(&node, self.uptime);
+                }
+            }
             if self.commits == before {
                 return;
             }

@@ -1,6 +1,6 @@
 //! The environment that a manager runs in.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use openraft::storage::RaftStateMachine;
 use swarm_manager_core::{leader::RETENTION, orchestrator::REBALANCE_AFTER};
@@ -21,6 +21,9 @@ pub trait Platform: Clone + Send + Sync + 'static {
 
     /// A source of random bytes.
     fn random(&self) -> impl Random;
+
+    /// Whether the kernel at this address accepts or refuses a TCP connection within a second.
+    fn probe_host(&self, address: SocketAddr) -> impl Future<Output = bool> + Send;
 
     /// The size of the leader's transactions.
     fn capacity(&self) -> Capacity {

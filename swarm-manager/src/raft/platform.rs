@@ -1,10 +1,16 @@
 //! The production environment of the Raft replica: tokio, the host's clock and the encrypted disk.
 
+use std::{io::ErrorKind, net::SocketAddr, time::Duration};
+
 use swarm_manager_replica::Platform;
 use swarm_model::{id::Random, time::Timestamp};
+use tokio::{net::TcpStream, time::timeout};
 
 use super::{storage::StateDb, types::TypeConfig};
 use crate::clock::{SystemRandom, now};
+
+/// The time for a host's reply. The kernel would repeat the SYN only after that, and so does the leader.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state machine with snapshots on disk.
 pub(crate) type StateMachine = swarm_manager_replica::StateMachine<StateDb>;
@@ -23,5 +29,13 @@ impl Platform for Process {
 
     fn random(&self) -> impl Random {
         SystemRandom
+    }
+
+    async fn probe_host(&self, address: SocketAddr) -> bool {
+        match timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
+            Ok(Ok(_accepted)) => true,
+            Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
+            Err(_silent) => false,
+        }
     }
 }

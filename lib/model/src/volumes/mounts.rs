@@ -31,39 +31,33 @@ pub struct Mounted {
     pub is_per_slot: bool,
     /// Whether the task can write to it.
     pub is_writable: bool,
-    /// The position among the mounts of the container.
+    /// The position among [`Task::mounts`].
     pub index: usize,
 }
 
 /// The task's named volumes that are directories. A name that depends on the node or on the task's
 /// identifier is left out, and one that is mounted twice counts once.
 pub fn mounted(task: &Task) -> Vec<Mounted> {
-    let mounts = task
-        .spec
-        .container
-        .mounts
-        .iter()
-        .enumerate()
-        .filter_map(|(index, mount)| {
-            let MountKind::Volume(volume) = &mount.kind else {
-                return None;
-            };
-            let source = volume.is_directory().then_some(&volume.source)?;
-            let (name, is_per_slot) = if source.contains("{{") {
-                let name = expand(task, source, task.slot, 'a')?;
-                (expand(task, source, task.slot, 'b')? == name).then_some(())?;
-                let is_per_slot = expand(task, source, task.slot.saturating_add(1), 'a')? != name;
-                (name, is_per_slot)
-            } else {
-                (source.clone(), false)
-            };
-            is_name(&name).then_some(Mounted {
-                name,
-                is_per_slot,
-                is_writable: !mount.read_only,
-                index,
-            })
-        });
+    let mounts = task.mounts().enumerate().filter_map(|(index, mount)| {
+        let MountKind::Volume(volume) = &mount.kind else {
+            return None;
+        };
+        let source = volume.is_directory().then_some(&volume.source)?;
+        let (name, is_per_slot) = if source.contains("{{") {
+            let name = expand(task, source, task.slot, 'a')?;
+            (expand(task, source, task.slot, 'b')? == name).then_some(())?;
+            let is_per_slot = expand(task, source, task.slot.saturating_add(1), 'a')? != name;
+            (name, is_per_slot)
+        } else {
+            (source.clone(), index >= task.spec.container.mounts.len())
+        };
+        is_name(&name).then_some(Mounted {
+            name,
+            is_per_slot,
+            is_writable: !mount.read_only,
+            index,
+        })
+    });
     let mut found: Vec<Mounted> = Vec::new();
     for mount in mounts {
         match found.iter_mut().find(|it| it.name == mount.name) {
@@ -103,6 +97,7 @@ pub fn prototype(service: &Service, slot: u64) -> Task {
         service_annotations: service.spec.annotations.clone(),
         endpoint: service.endpoint.clone(),
         log_driver: template.log_driver.clone(),
+        inherited_volumes: super::inherited_mounts(service, &template.container, slot),
         slot,
         ..Task::default()
     }

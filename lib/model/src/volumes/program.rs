@@ -10,16 +10,11 @@ use crate::{
 };
 
 /// The servers that the images of databases run by default.
-const DATABASES: [&str; 8] = [
-    "etcd",
-    "influxd",
-    "mariadbd",
-    "mongod",
-    "mysqld",
-    "postgres",
-    "redis-server",
-    "valkey-server",
+const DATABASES: [&str; 6] = [
+    "etcd", "influxd", "mariadbd", "mongod", "mysqld", "postgres",
 ];
+
+const MEMORY_STORES: [&str; 2] = ["redis-server", "valkey-server"];
 
 const PROXIES: [&str; 4] = ["caddy", "haproxy", "nginx", "traefik"];
 
@@ -53,7 +48,7 @@ pub(super) fn program(container: &ContainerSpec, target: &str, subpath: &str) ->
 
 /// Whether the command only tunes or wraps the one of the image.
 fn is_own_command(command: &str) -> bool {
-    command.starts_with('-') || kind_of_script(command) == ProgramKind::Database
+    command.starts_with('-') || kind_of_script(command).is_database()
 }
 
 /// Whether a container runs its image's default command, with at most options of its own.
@@ -92,6 +87,7 @@ fn kind_of_script(command: &str) -> ProgramKind {
 
     match programs[..] {
         _ if programs.iter().any(|name| DATABASES.contains(name)) => ProgramKind::Database,
+        _ if programs.iter().any(|name| MEMORY_STORES.contains(name)) => ProgramKind::MemoryStore,
         [only] if PROXIES.contains(&only) => ProgramKind::Proxy,
         _ => ProgramKind::Other,
     }
@@ -141,7 +137,7 @@ mod tests {
                 "sh\0-c\0php-fpm -D && nginx -g 'daemon off;'",
                 ProgramKind::Other,
             ),
-            ("sh\0-c\0redis-server & nginx", ProgramKind::Database),
+            ("sh\0-c\0redis-server & nginx", ProgramKind::MemoryStore),
             ("certbot\0--nginx", ProgramKind::Other),
         ] {
             assert_eq!(kind_of_script(command), kind, "{command}");

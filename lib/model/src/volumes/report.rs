@@ -80,6 +80,10 @@ pub enum VolumeFact {
     Watched(Watch),
     /// A former home has writes that the automatic promotion lacks.
     Diverged,
+    /// The home's stamp has this [`Volume::checkpoint`].
+    Checkpointed(u64),
+    /// The home's stamp is behind [`Volume::confirmed_checkpoint`].
+    Outdated,
     /// The reply to a [`crate::types::Recheck`].
     Rechecked {
         /// The epoch in which the node has last become the home, or 0.

@@ -3,7 +3,10 @@
 
 use alloc::{format, string::String, vec::Vec};
 
-use super::mounts::{mounted, prototype};
+use super::{
+    inherited::passes_on,
+    mounts::{mounted, prototype},
+};
 use crate::{
     constraint::Constraint,
     labels::volume::{STANDBY, standby},
@@ -18,7 +21,7 @@ const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/tmp", "/var/run"
 pub fn local_data(container: &ContainerSpec) -> impl Iterator<Item = String> {
     let writable = container.mounts.iter().filter(|mount| !mount.read_only);
     writable.filter_map(|mount| match &mount.kind {
-        MountKind::Bind(bind) if !is_volatile(&bind.source) && !is_socket(&bind.source) => {
+        MountKind::Bind(bind) if is_host_directory(&bind.source) => {
             Some(format!("the bind mount at {}", mount.target))
         }
         MountKind::Volume(volume) if has_local_device(volume) => {
@@ -34,8 +37,10 @@ pub fn is_volatile(path: &str) -> bool {
     directories.any(|directory| is_below(path, directory))
 }
 
-fn is_socket(path: &str) -> bool {
-    matches!(path.rsplit_once('.'), Some((_, "sock" | "socket")))
+/// Whether the source of a bind mount may have data that lasts.
+pub fn is_host_directory(path: &str) -> bool {
+    let is_socket = matches!(path.rsplit_once('.'), Some((_, "sock" | "socket")));
+    !is_volatile(path) && !is_socket
 }
 
 /// The device of a share begins with `:`, `//` or a host.
@@ -48,13 +53,14 @@ fn has_local_device(volume: &VolumeMount) -> bool {
     volume.driver.is_local() && device.starts_with('/') && !device.starts_with("//") && !is_shared
 }
 
-/// The anonymous volume that only the task's image declares, as messages name it.
+/// The anonymous volume that only the task's image declares, as messages name it, unless the next
+/// task inherits it.
 pub fn image_volume(task: &Task) -> Option<String> {
     let container = task
         .status
         .container
         .as_ref()
-        .filter(|it| it.image_volume)?;
+        .filter(|it| it.image_volume && !passes_on(task, &it.image_volume_path))?;
     Some(match container.image_volume_path.as_str() {
         "" => String::from("a VOLUME of the image"),
         path => format!("the image's VOLUME {path}"),

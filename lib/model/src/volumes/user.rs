@@ -9,19 +9,20 @@ use super::{
 use crate::{
     labels::volume::{POLICY, has_many_writers, policy},
     types::{
-        Cluster, ContainerSpec, Mount, MountKind, ServiceSpec, Volume, VolumeAccess, VolumeData,
+        Cluster, Mount, MountKind, ServiceSpec, Task, Volume, VolumeAccess, VolumeData,
         VolumeMount, VolumePolicy, VolumeUser,
     },
 };
 
-/// The entry that a service should have in the record. `mount` is one of `container`.
+/// The entry that a service should have in the record. `mount` is one of `task`.
 pub fn user_of(
-    (spec, container): (&ServiceSpec, &ContainerSpec),
+    (spec, task): (&ServiceSpec, &Task),
     swarm: Option<&Cluster>,
     volume: &Volume,
     mount: &Mounted,
 ) -> VolumeUser {
     let (name, labels) = (&spec.annotations.name, &spec.annotations.labels);
+    let container = &task.spec.container;
     let stored = volume.user(name);
     let mut user = stored.cloned().unwrap_or_default();
     user.service.clone_from(name);
@@ -37,7 +38,7 @@ pub fn user_of(
         && !mount.is_per_slot
         && has_many_writers(labels).is_none();
 
-    if let Some((target, mount)) = container.mounts.get(mount.index).and_then(as_volume) {
+    if let Some((target, mount)) = task.mounts().nth(mount.index).and_then(as_volume) {
         (user.source, user.target) = (mount.source.clone(), target.into());
         user.program = (!spec.mode.is_job()).then(|| program(container, target, &mount.subpath));
     }

@@ -2,7 +2,9 @@
 
 use alloc::{format, string::String, vec::Vec};
 
-use super::{Mounted, image_volume, local_data, mounted, prototype, replaced_by, user_of};
+use super::{
+    Mounted, image_volume, is_anonymous, local_data, mounted, prototype, replaced_by, user_of,
+};
 use crate::{
     constraint::Constraint,
     id::NodeId,
@@ -12,9 +14,9 @@ use crate::{
     },
     store::Store,
     types::{
-        Availability, Cluster, Condition, ConditionKind, MountKind, MoveRetry, Node, NodeState,
-        Protection, Service, ServiceSpec, Task, UpdateOrder, Volume, VolumeAccess, VolumeData,
-        VolumePolicy, VolumeUser,
+        Availability, Cluster, Condition, ConditionKind, MoveRetry, Node, NodeState, Protection,
+        Service, ServiceSpec, Task, UpdateOrder, Volume, VolumeAccess, VolumeData, VolumePolicy,
+        VolumeUser,
     },
 };
 
@@ -206,7 +208,8 @@ fn collect(
     };
     let tasks = spec.mode.concurrent_tasks();
     for slot in 1..=tasks.unwrap_or(1).min(MAX_SLOTS) {
-        let mounts = mounted(&prototype(&service, slot)).into_iter();
+        let task = prototype(&service, slot);
+        let mounts = mounted(&task).into_iter();
         for mount in mounts.filter(|mount| slot == 1 || mount.is_per_slot) {
             let volume = volumes.iter().find(|volume| volume.name == mount.name);
             let policy = volume.map_or(own, |volume| volume.policy().max(own));
@@ -220,7 +223,7 @@ fn collect(
             if slot == 1 {
                 let blank = Volume::default();
                 let record = volume.unwrap_or(&blank);
-                let user = user_of((spec, &spec.task.container), Some(swarm), record, &mount);
+                let user = user_of((spec, &task), Some(swarm), record, &mount);
                 warnings.extend(of_writers(spec, &mount, (record, &user), policy, nodes));
                 let old = replaced_by(spec, (record, &user), volumes.iter());
                 warnings.extend(old.map(|old| of_replacement(&mount, old)));
@@ -255,12 +258,11 @@ fn not_covered(spec: &ServiceSpec, policy: VolumePolicy) -> Vec<String> {
     warnings.extend(local_data(container).map(|data| {
         format!("{POLICY} cannot move {data}: each task stays on the node where it has run")
     }));
-    let is_anonymous = |kind: &MountKind| matches!(kind, MountKind::Volume(it) if it.source.is_empty() && it.is_directory());
-    let anonymous = container.mounts.iter().filter(|it| is_anonymous(&it.kind));
+    let anonymous = container.mounts.iter().filter(|mount| is_anonymous(mount));
     warnings.extend(anonymous.map(|mount| {
         let target = &mount.target;
         format!(
-            "{POLICY} does not cover the anonymous volume at {target}: every new task gets it empty"
+            "{POLICY} does not cover the anonymous volume at {target}: every new task gets it empty, except that of a known database"
         )
     }));
     warnings

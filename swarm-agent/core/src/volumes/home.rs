@@ -32,9 +32,17 @@ pub struct Stamp {
     pub is_abandoned: bool,
     /// Whether a disk was mounted on its directory. Without that disk the data is missing.
     pub is_mount_point: bool,
+    /// See [`Volume::checkpoint`]. An agent of 0.6.0 has written none.
+    pub checkpoint: Option<u64>,
 }
 
 impl Stamp {
+    /// Whether the disk was put back to a state from before the last confirmed checkpoint.
+    fn is_outdated(&self, volume: &Volume) -> bool {
+        let is_behind = self.checkpoint.is_some() && self.checkpoint < volume.confirmed_checkpoint;
+        is_behind && volume.has_checkpoints()
+    }
+
     /// The data that is gone if the operator removes this copy. One that the swarm has left is not
     /// the data.
     pub fn data(&self) -> Option<&VolumeId> {
@@ -58,9 +66,10 @@ pub struct OnDisk {
 }
 
 impl OnDisk {
-    /// The node's copy, if that is the data with this identifier.
-    pub fn data(&self, id: &VolumeId) -> Result<&LocalCopy, &'static str> {
-        let is_data = stamp(self).and_then(Stamp::data) == Some(id);
+    /// The node's copy, if that is the volume's data.
+    pub fn data(&self, volume: &Volume) -> Result<&LocalCopy, &'static str> {
+        let latest = stamp(self).filter(|stamp| !stamp.is_outdated(volume));
+        let is_data = latest.and_then(Stamp::data) == Some(&volume.id);
         let copy = self.copy.as_ref().filter(|_| is_data);
         copy.ok_or("it does not have the data")
     }
@@ -124,6 +133,9 @@ pub enum NodeStep {
     Compare(u64),
     /// Give the copy another name.
     SetAside,
+    /// Delete the copy once no task runs with it. If a standalone container has it, only report
+    /// [`VolumeFact::Deleted`].
+    DeleteUnused,
     /// Delete the copy.
     Delete,
     /// Make the staging directory a volume of another name.
@@ -142,6 +154,7 @@ impl NodeStep {
                 | Self::Measure
                 | Self::Copy { .. }
                 | Self::SetAsideUnused
+                | Self::DeleteUnused
                 | Self::Compare(_)
         )
     }
@@ -189,6 +202,9 @@ pub fn node_step(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
     if volume.is_unconfirmed() {
         return NodeStep::Rest;
     }
+    if volume.is_discarded {
+        return discard(disk);
+    }
     if volume.node == *node {
         return promotion(volume, disk).unwrap_or_else(|| at_home(volume, disk));
     }
@@ -231,6 +247,18 @@ fn is_kept(volume: &Volume) -> bool {
     volume.policy().outlives_services() || volume.is_named() || !volume.other_copies.is_empty()
 }
 
+/// The step of a node with a copy of an anonymous volume whose service was removed.
+fn discard(disk: &OnDisk) -> NodeStep {
+    match stamp(disk) {
+        Some(stamp) if stamp.is_kept => NodeStep::Write(Stamp {
+            is_kept: false,
+            ..stamp.clone()
+        }),
+        _ if disk.copy.is_some() => NodeStep::DeleteUnused,
+        Some(_) | None => NodeStep::Report(VolumeFact::Deleted),
+    }
+}
+
 fn recheck_reply(disk: &OnDisk) -> VolumeFact {
     let stamp = stamp(disk).cloned().unwrap_or_default();
     VolumeFact::Rechecked {
@@ -270,6 +298,7 @@ fn new_stamp(volume: &Volume) -> Stamp {
         arrived: volume.arrived,
         is_kept: is_kept(volume),
         epoch: volume.epoch,
+        checkpoint: volume.checkpoint,
         ..Stamp::default()
     }
 }
@@ -360,7 +389,11 @@ fn at_home(volume: &Volume, disk: &OnDisk) -> NodeStep {
                 ..stamp.clone()
             });
         }
+        if stamp.is_outdated(volume) {
+            return NodeStep::Report(VolumeFact::Outdated);
+        }
         return with_data(volume, stamp)
+            .or_else(|| checkpoint_step(volume, stamp))
             .unwrap_or_else(|| report(VolumeFact::Present, VolumeData::Present));
     }
     let is_sealed = stamp(disk).is_some_and(|it| it.sealed != 0);
@@ -406,6 +439,21 @@ fn with_data(volume: &Volume, stamp: &Stamp) -> Option<NodeStep> {
         _ if pending == Some(MovePhase::Sealing) => NodeStep::Report(VolumeFact::Sealed),
         _ => NodeStep::Rest,
     })
+}
+
+/// Writes the record's checkpoint, and then confirms it. A disk that is ahead, as after the restore
+/// of the managers, stays so.
+fn checkpoint_step(volume: &Volume, stamp: &Stamp) -> Option<NodeStep> {
+    let checkpoint = volume.checkpoint?;
+    if stamp.checkpoint < volume.checkpoint {
+        return Some(NodeStep::Write(Stamp {
+            checkpoint: Some(checkpoint),
+            ..stamp.clone()
+        }));
+    }
+    let is_due =
+        volume.data == VolumeData::Present && volume.confirmed_checkpoint < volume.checkpoint;
+    is_due.then_some(NodeStep::Report(VolumeFact::Checkpointed(checkpoint)))
 }
 
 /// The step of a former home.
@@ -469,7 +517,10 @@ pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, 
     let may_create =
         volume.data == VolumeData::Expected || disk.removed.as_ref() == Some(&volume.id);
     let has_data = match &disk.copy {
-        Some(copy) => copy.has_options || (is_home && current(volume, disk).is_some()),
+        Some(copy) => {
+            let latest = current(volume, disk).filter(|stamp| !stamp.is_outdated(volume));
+            copy.has_options || (is_home && latest.is_some())
+        }
         None => is_home && may_create,
     };
     // Under `auto` the leader decides which tasks have a copy of their own.

@@ -323,6 +323,14 @@ impl Executor for ContainerdExecutor {
         self.engine.mounts.keep_anonymous_volumes(id).await
     }
 
+    async fn anonymous_volumes(&self, task: &Container) -> Result<BTreeMap<String, String>, Error> {
+        self.engine.mounts.anonymous_volumes(task).await
+    }
+
+    async fn has_network_binds(&self, spec: &swarm_model::types::ContainerSpec) -> bool {
+        container::volumes::host_mounts::has_network_binds(spec).await
+    }
+
     fn has_directory(&self, id: &ContainerId) -> bool {
         self.engine.containers.directory(id).exists()
     }

@@ -44,6 +44,7 @@ pub(super) use self::{lifecycle::has_ended, steps::Steps};
 use super::{
     Report, WorkerContext, names,
     spec::{self, Files, container_spec},
+    volumes::describe_data,
 };
 use crate::{
     network::{Dns, Endpoint, NetworkError, names::HostNames},
@@ -236,11 +237,10 @@ impl Runner {
         let container = self.host.executor.inspect(&id).await?;
         self.container_status().container_id = id.to_string();
         self.container_status().no_health_check = container.health_plan.is_none();
-        let image_volume = container.image_volume();
-        self.container_status().image_volume = image_volume.is_some();
-        self.container_status().image_volume_path = image_volume.cloned().unwrap_or_default();
-        self.container_status().program_kind = container.program_kind();
-        Ok(())
+        let executor = Arc::clone(&self.host.executor);
+        self.container_status().has_network_binds =
+            executor.has_network_binds(&container.spec).await;
+        Ok(describe_data(&*executor, &container, self.container_status()).await?)
     }
 
     /// Connects the task, and returns the path of its network namespace.

@@ -13,12 +13,12 @@ use std::{
 
 use parking_lot::Mutex;
 use swarm_agent_core::volumes::{Writer, must_wait, standby::delays_shutdown};
-use swarm_agent_executor::{Container, KeyedLock, Status};
+use swarm_agent_executor::{Container, Error as ExecutorError, Executor, KeyedLock, Status};
 use swarm_agent_volumes::{Driver, VolumeDisk, VolumeKeeper};
 use swarm_model::{
     assignments::{self, Assignments, VolumeInfo},
     id::{NodeId, TaskId},
-    types::{MountKind, Task, Volume, VolumeData},
+    types::{ContainerStatus, MountKind, Task, TaskState, Volume, VolumeData},
     volumes::mounted,
 };
 use swarm_proto::client::AgentEvent;
@@ -48,6 +48,8 @@ pub(crate) struct Volumes {
 pub(crate) struct VolumeRecords {
     node: NodeId,
     by_name: Arc<Mutex<BTreeMap<String, VolumeInfo>>>,
+    /// The volumes that the global services with a task on this node name. They have no records.
+    of_global_services: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl VolumeRecords {
@@ -55,7 +57,7 @@ impl VolumeRecords {
     pub(crate) fn stored(node: NodeId, stored: &Assignments) -> Self {
         let records = Self {
             node,
-            by_name: Arc::default(),
+            ..Default::default()
         };
         records.replace(stored);
         records
@@ -70,8 +72,12 @@ impl VolumeRecords {
         Some(volume.active_user().filter(|_| has_data)?.service.clone())
     }
 
-    /// Whether a service names the volume, and one of its further replicas has written this node's copy.
+    /// Whether a service names the volume, and this node's copy is that of its global task or of one
+    /// of its further replicas.
     pub(crate) fn has_replica_data(&self, name: &str) -> bool {
+        if self.of_global_services.lock().contains(name) {
+            return true;
+        }
         let by_name = self.by_name.lock();
         let users = by_name
             .get(name)
@@ -85,6 +91,11 @@ impl VolumeRecords {
 
     /// Takes the assigned records, and returns whether they have changed.
     fn replace(&self, assignments: &Assignments) -> bool {
+        let tasks = assignments::tasks(assignments);
+        let global = tasks.filter(|task| task.slot == 0 && task.desired_state != TaskState::Remove);
+        let names = global.flat_map(mounted).map(|mount| mount.name);
+        *self.of_global_services.lock() = names.collect();
+
         let mut by_name = self.by_name.lock();
         if by_name.values().eq(assignments::volumes(assignments)) {
             return false;
@@ -108,7 +119,7 @@ impl Volumes {
             driver: Mutex::new(Some(driver)),
             records: VolumeRecords {
                 node,
-                by_name: Arc::default(),
+                ..Default::default()
             },
             wanted: Mutex::default(),
             session: Mutex::default(),
@@ -225,4 +236,21 @@ fn writes_to(container: &Container, volume: &str) -> bool {
         .iter()
         .filter(|mount| !mount.read_only);
     writable.any(|mount| matches!(&mount.kind, MountKind::Volume(own) if own.source == volume))
+}
+
+/// Puts into a task's status what the leader needs in order to keep its next one with its data.
+pub(super) async fn describe_data(
+    executor: &dyn Executor,
+    container: &Container,
+    status: &mut ContainerStatus,
+) -> Result<(), ExecutorError> {
+    let image_volume = container.image_volume();
+    status.image_volume = image_volume.is_some();
+    status.image_volume_path = image_volume.cloned().unwrap_or_default();
+    status.program_kind = container.program_kind();
+
+    if status.program_kind.is_database() {
+        status.anonymous_volumes = executor.anonymous_volumes(container).await?;
+    }
+    Ok(())
 }

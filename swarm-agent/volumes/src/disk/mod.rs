@@ -137,7 +137,7 @@ impl VolumeDisk {
             NodeStep::Delete => {
                 tracing::info!(
                     volume = name,
-                    "deleting the old copy of a volume that has a new home"
+                    "deleting a copy of a volume that has a new home, or whose service was removed"
                 );
                 // A task may wait for the name. The next agent finishes what this thread does not.
                 let aside = self.hide(&own)?;
@@ -150,6 +150,7 @@ impl VolumeDisk {
             NodeStep::DeleteIncoming => discard(&self.hide(&staging)?)?,
             NodeStep::Rest
             | NodeStep::SetAsideUnused
+            | NodeStep::DeleteUnused
             | NodeStep::Compare(_)
             | NodeStep::Report(_)
             | NodeStep::Measure
@@ -335,7 +336,8 @@ impl VolumeStore {
         }
     }
 
-    pub(super) fn stamp(&self, name: &str) -> Result<Option<Stamp>, Error> {
+    /// The swarm's mark on a volume, if the managers have recorded it.
+    pub fn stamp(&self, name: &str) -> Result<Option<Stamp>, Error> {
         read(&self.root.join(name).join(STAMP))
     }
 

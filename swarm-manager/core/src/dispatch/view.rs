@@ -21,7 +21,7 @@ use swarm_model::{
         MovePhase, MoveRetry, Network, Node, NodeState, PublishMode, Service, StoredFile, Task,
         TaskSpec, TaskState, Volume, VolumeData, VolumePolicy,
     },
-    volumes::mounted,
+    volumes::{is_stateless, mounted},
 };
 
 /// Digits of a container's ID that Docker shows and resolves.
@@ -217,11 +217,12 @@ pub(super) fn endpoint(
     match holder {
         ObjectId::Task(id) => {
             let task = store.task(id).filter(|task| is_live(task))?;
-            let node = store.node(&task.node).filter(|node| is_reachable(node))?;
+            let node = store.node(&task.node);
+            let node = node.filter(|node| is_up(node) || serves_unattended(task, node))?;
             Some(task_endpoint(task, node, network, address))
         }
         ObjectId::Node(id) => {
-            let node = store.node(id).filter(|node| is_reachable(node))?;
+            let node = store.node(id).filter(|node| is_reachable(store, node))?;
             Some(node_endpoint(node, network, address))
         }
         ObjectId::Cluster(_)
@@ -234,8 +235,24 @@ pub(super) fn endpoint(
     }
 }
 
-fn is_reachable(node: &Node) -> bool {
+fn is_up(node: &Node) -> bool {
     node.status.state != NodeState::Down
+}
+
+/// Whether a task with data keeps its traffic without an agent, because no replacement runs. The
+/// others get none: their node no longer learns of new endpoints.
+fn serves_unattended(task: &Task, node: &Node) -> bool {
+    let has_data = !is_stateless(&task.spec.container) || !task.inherited_volumes.is_empty();
+    node.runs_unattended()
+        && task.is_wanted()
+        && task.status.state == TaskState::Running
+        && task.slot != 0
+        && has_data
+}
+
+fn is_reachable(store: &Store, node: &Node) -> bool {
+    let mut tasks = store.tasks_of_node(&node.id);
+    is_up(node) || tasks.any(|task| serves_unattended(task, node))
 }
 
 /// The node's own address, or that of one of its standalone containers.
@@ -397,5 +414,5 @@ pub(super) fn peer(store: &Store, node: &Node) -> Option<Peer> {
         addresses: description.map_or_default(|found| found.addresses.clone()),
         protected_ports: protected_ports(store, &node.id),
     };
-    is_reachable(node).then_some(peer)
+    is_reachable(store, node).then_some(peer)
 }

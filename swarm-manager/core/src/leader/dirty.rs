@@ -5,6 +5,7 @@ use swarm_model::{
     id::{NodeId, ServiceId, TaskId},
     store::{ObjectId, Store, Touched},
     types::{ServiceMode, TaskState, VolumeData},
+    volumes::has_mounts,
 };
 
 use super::{Leader, waiting::Waiting};
@@ -40,9 +41,9 @@ impl Leader {
                 // The swarm's labels are defaults for volumes.
                 // A recovery holds tasks and cron jobs.
                 self.dirty.room = true;
-                let affected = store
-                    .services()
-                    .filter(|it| !it.spec.task.container.mounts.is_empty() || it.cron.is_some());
+                let affected = store.services().filter(|it| {
+                    !it.spec.task.container.mounts.is_empty() || has_mounts(it) || it.cron.is_some()
+                });
                 self.dirty.services.extend(affected.map(|it| it.id.clone()));
             }
             ObjectId::Volume(name) => self.note_volume(store, name),

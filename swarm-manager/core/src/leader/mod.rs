@@ -232,6 +232,8 @@ impl Leader {
         let moves = moves::drive(draft, &self.placements, self.unplaced.services());
         volumes::conclude_rechecks(draft, rng);
         volumes::conclude_searches(draft);
+        volumes::discard_inherited(draft);
+        volumes::issue_checkpoints(draft);
         let promotions = volumes::standby::promote_copies(draft, &self.placements, rng);
         let cycles = volumes::standby::drive(draft, &self.placements, &mut self.standby_retries);
         let backups = volumes::backups::drive(draft, &self.placements, rng);

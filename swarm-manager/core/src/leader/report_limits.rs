@@ -14,6 +14,8 @@ use swarm_model::{
 const CONTAINER_ID: usize = 64;
 /// Most bytes of a hostname, a version or the name of a platform.
 const NAME: usize = 255;
+/// Most anonymous volumes of a database that its next task inherits.
+const ANONYMOUS_VOLUMES: usize = 16;
 /// Most warnings of a host.
 const WARNINGS: usize = 16;
 /// Most ports of a host's processes that are stored.
@@ -33,9 +35,19 @@ pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
         sanitize(&mut container.container_id);
         truncate(&mut container.container_id, CONTAINER_ID);
         sanitize(&mut container.image_volume_path);
+        let volumes = core::mem::take(&mut container.anonymous_volumes).into_iter();
+        let valid = volumes.filter(|(target, name)| is_anonymous_volume(target, name));
+        container.anonymous_volumes = valid.take(ANONYMOUS_VOLUMES).collect();
     }
     status.host_ports.truncate(task.host_ports().count());
     status
+}
+
+/// Whether a reported volume may become a mount of later tasks. A user's volume has another name.
+fn is_anonymous_volume(target: &str, name: &str) -> bool {
+    let is_path =
+        target.starts_with('/') && target.len() <= NAME && !target.contains(char::is_control);
+    is_path && swarm_model::import::is_anonymous(name)
 }
 
 /// The description as it is stored. Too many labels are refused, because a part of them could be

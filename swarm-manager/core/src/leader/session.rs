@@ -3,12 +3,13 @@
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often
 //! than every 500 ms. A node is down after five missed heartbeats: 2.5 s with Docker's default
-//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are six
+//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are seven
 //! exceptions:
 //!
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and
 //!   its agent probably restarts. Such a node keeps its tasks for three whole periods. They begin
 //!   again whenever the next agent says that it is starting.
+//! - A silent node whose host replies has the same time: its agent is stalled ([`host_probes`]).
 //! - A silent node whose own manager was lost, but whose host refuses connections to it, has the
 //!   same time: its host is alive, and both daemons probably restart.
 //! - A silent node may have lost its manager: the follower that forwarded its session, or the
@@ -18,6 +19,7 @@
 //! - A node whose release is too old for a session is alive while it asks for one ([`too_old`]).
 //! - Time in which the leader did not listen does not count ([`ActiveClock`]).
 
+mod host_probes;
 mod too_old;
 
 use alloc::{
@@ -58,6 +60,9 @@ const MAX_TICK: Duration = Duration::from_secs(1);
 /// An agent that has been starting for so long hangs, or dies again and again. Its tasks are better
 /// off elsewhere.
 const MAX_STARTUP: Duration = Duration::from_mins(2);
+/// A connection to a lost host breaks after this silence, when the manager's ping has timed out.
+const TRANSPORT_TIMEOUT: Duration = Duration::from_secs(9);
+const HEARTBEAT_FAILURE: &str = "heartbeat failure";
 /// What `node inspect` says after a change of leader (SwarmKit's text).
 const LEADERSHIP_CHANGED: &str =
     "Node moved to \"unknown\" state due to leadership change in cluster";
@@ -139,6 +144,8 @@ pub(super) struct Sessions {
     /// last contact. So they are restarting.
     refused: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Session>,
+    /// The hosts that the shell has yet to probe.
+    due_probes: BTreeMap<NodeId, IpAddr>,
     /// The intervals at the last check.
     times: Option<HeartbeatTimes>,
     /// No deadline expires before this time. The leader takes a step after every heartbeat, so
@@ -164,6 +171,34 @@ struct Session {
     heard: Duration,
     claims: Claims,
     refusal: Option<too_old::Refusal>,
+    host: host_probes::Host,
+}
+
+impl Session {
+    /// Ends the session of a node whose time is over, and returns the node as it has to be stored.
+    fn expire(&mut self, node: &Node, times: HeartbeatTimes, at: Duration, now: Timestamp) -> Node {
+        let had_session = self.id.take().is_some();
+        let mut reason = if self.host.replies(times, at) {
+            host_probes::condition()
+        } else if had_session {
+            Condition::other(HEARTBEAT_FAILURE)
+        } else {
+            Condition::other("heartbeat failure for node without a session")
+        };
+        if node.status.state == NodeState::Disconnected {
+            reason.since = node.status.since;
+        }
+
+        let mut down = moved(node, NodeState::Down, "", now);
+        down.status.set_conditions([reason]);
+        down
+    }
+
+    /// Whether the connection has broken because the host has stopped replying. The heartbeat
+    /// period must be far above the default for that to precede the deadline.
+    fn has_timed_out(&self, times: HeartbeatTimes, at: Duration) -> bool {
+        at.saturating_sub(self.heard) > TRANSPORT_TIMEOUT.max(times.interval)
+    }
 }
 
 impl Sessions {
@@ -248,6 +283,10 @@ impl Sessions {
                 next = next.or(Some(CHECK_INTERVAL));
                 continue;
             }
+            if node.runs_unattended() {
+                changed.extend(self.watch_host(node, times, at));
+                next = next.or(Some(CHECK_INTERVAL));
+            }
             if node.status.state == NodeState::Down {
                 continue;
             }
@@ -263,13 +302,15 @@ impl Sessions {
                 session.is_extended = true;
                 session.deadline = deadline;
             }
+            if !self.refused.contains(&node.id) {
+                changed.extend(session.spare_stalled(node, times, at, now));
+            }
             if session.deadline <= at {
-                let message = match session.id.take() {
-                    Some(_) => "heartbeat failure",
-                    None => "heartbeat failure for node without a session",
-                };
-                changed.push(moved(node, NodeState::Down, message, now));
+                changed.push(session.expire(node, times, at, now));
                 continue;
+            }
+            if session.is_late(times, at) {
+                self.due_probes.extend(session.host.probe(node, times, at));
             }
             let known = node.status.state != NodeState::Unknown && !floor::is_refused(node);
             let is_new_to_us = !self.took_over && self.predecessor.is_none();
@@ -468,8 +509,9 @@ impl Leader {
         let at = self.sessions.clock.tick(uptime);
         let lost = self.sessions.has_lost_relay(node);
         let current = self.sessions.current(node, session);
-        // The connection to a lost relay breaks some time later. That says nothing about the agent.
-        let Some(entry) = current.filter(|_| !lost) else {
+        // The connection to a lost relay or host breaks some time later. That says nothing about the
+        // agent.
+        let Some(entry) = current.filter(|entry| !lost && !entry.has_timed_out(times, at)) else {
             return false;
         };
         entry.id = None;

@@ -159,6 +159,11 @@ fn make_task(
         volume_warning: alloc::string::String::new(),
         rebalanced: false,
         excused: false,
+        inherited_volumes: swarm_model::volumes::inherited_mounts(
+            service,
+            &service.spec.task.container,
+            slot,
+        ),
     }
 }
 

@@ -40,6 +40,7 @@ pub(super) fn mark_orphaned(
         let may_end = transition::allowed(Component::Orchestrator, state, TaskState::Orphaned);
         let lost_at = match draft.node(&task.node) {
             None => now,
+            Some(node) if node.runs_unattended() && wait.is_none() => continue,
             Some(node) if node.status.state == NodeState::Down => {
                 let wait =
                     wait.filter(|wait| task.is_wanted() && node_wait::is_home(node, *wait, now));

@@ -318,6 +318,10 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
     {
         return;
     }
+    let mut others = slot.tasks.iter();
+    if others.any(|other| volumes::may_still_write(context.draft, other, task)) {
+        return;
+    }
     let stopping = |other: &&Task| {
         other.id != task.id && !other.excused
             && !other.status.state.is_terminal()

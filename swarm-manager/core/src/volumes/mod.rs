@@ -28,8 +28,8 @@ pub(crate) mod standby;
 pub(crate) mod tests;
 
 pub(crate) use homes::{
-    Hold, Home, Place, adopt, begin_recheck, conclude_rechecks, conclude_searches, epoch_at,
-    follow_service, has_places, has_replaced_data, hold, home_of, hostname, install_older_copy,
-    instance_nodes, is_at_home, is_exclusive, meets_constraints, note_placed, places, promote,
-    returning, take_report,
+    Hold, Home, Place, adopt, begin_recheck, conclude_rechecks, conclude_searches,
+    discard_inherited, epoch_at, follow_service, has_places, has_replaced_data, hold, home_of,
+    hostname, install_older_copy, instance_nodes, is_at_home, is_exclusive, issue_checkpoints,
+    may_still_write, meets_constraints, note_placed, places, promote, returning, take_report,
 };

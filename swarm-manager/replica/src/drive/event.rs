@@ -29,6 +29,8 @@ pub enum Event {
         /// Receives the reply.
         current: oneshot::Sender<bool>,
     },
+    /// The host of a node whose agent is late has replied to a probe.
+    HostReplied(NodeId),
     /// A session ended.
     Closed {
         /// The agent's node.

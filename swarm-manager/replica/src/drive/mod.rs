@@ -5,7 +5,7 @@
 mod event;
 mod reports;
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
 use swarm_manager_core::{
@@ -36,6 +36,7 @@ pub fn new<P: Platform>(raft: RaftNode<P>) -> (DriveHandle, Drive<P>) {
     let (sender, events) = mpsc::channel(QUEUE);
     let (leads, leading) = watch::channel(false);
     let (awaits, awaited) = watch::channel(0);
+    let replies = sender.downgrade();
     let handle = DriveHandle {
         events: sender,
         leading,
@@ -44,6 +45,7 @@ pub fn new<P: Platform>(raft: RaftNode<P>) -> (DriveHandle, Drive<P>) {
     let drive = Drive {
         raft,
         events,
+        replies,
         leads,
         awaits,
         waits: Vec::new(),
@@ -56,6 +58,8 @@ pub fn new<P: Platform>(raft: RaftNode<P>) -> (DriveHandle, Drive<P>) {
 pub struct Drive<P: Platform> {
     raft: RaftNode<P>,
     events: mpsc::Receiver<Event>,
+    /// Takes the replies to probes of hosts back to `events`.
+    replies: mpsc::WeakSender<Event>,
     leads: watch::Sender<bool>,
     /// See [`DriveHandle::awaited`].
     awaits: watch::Sender<u64>,
@@ -142,6 +146,7 @@ impl<P: Platform> Drive<P> {
             }
             leader.note_lost_managers(self.raft.lost_managers(began));
             let step = self.step(&mut leader);
+            self.probe_hosts(&mut leader);
             self.follow_waits(&leader);
             if let Some(transaction) = step.transaction {
                 self.commit(transaction).await;
@@ -177,6 +182,28 @@ impl<P: Platform> Drive<P> {
             }
         }
         false
+    }
+
+    /// Probes the hosts of late agents at this manager's port, which firewalls open between nodes.
+    fn probe_hosts(&self, leader: &mut Leader) {
+        for (node, host) in leader.take_host_probes() {
+            let this = self.raft.members().remove(&self.raft.raft_id());
+            let Some(mut address) = this.and_then(|this| this.addr.parse::<SocketAddr>().ok())
+            else {
+                return;
+            };
+            address.set_ip(host);
+
+            let (platform, replies) = (self.raft.platform().clone(), self.replies.clone());
+            drop(P::Types::spawn(async move {
+                if platform.probe_host(address).await
+                    && let Some(replies) = replies.upgrade()
+                    && replies.send(Event::HostReplied(node)).await.is_err()
+                {
+                    tracing::debug!(%address, "dropping a host's reply: the manager is stopping");
+                }
+            }));
+        }
     }
 
     /// Ends the waits that are over, and publishes the index that the sessions have to report.
@@ -245,6 +272,7 @@ impl<P: Platform> Drive<P> {
                     tracing::debug!(%node, "cannot acknowledge a heartbeat: the session has ended");
                 }
             }
+            Event::HostReplied(node) => leader.host_replied(&node, uptime),
             Event::Closed { node, session, why } => {
                 if leader.close_session(&store.read(), &node, &session, uptime) {
                     reports.add(node, Report::Left(why));

@@ -101,6 +101,11 @@ kinds! {
         ReplacedByRestore,
         /// The node is alive, and its agent gets no session because its release is below the floor.
         ReleaseTooOld,
+        /// The node's agent is stopped or stalled, and its host replies. Its containers may run on.
+        HostReplies,
+        /// The task waits for an earlier one on the node in `subject`, which may still write to
+        /// their shared storage.
+        WriterMayRun,
         /// An eBPF map of the node is nearly full.
         MapFull,
         /// The node's flow table is nearly full.

@@ -28,7 +28,7 @@ pub struct Condition {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub subject: String,
     pub culprit: Culprit,
-    /// The beginning of a task's condition, by the leader's clock. Zero if it is not known.
+    /// The beginning of the condition, by the leader's clock. Zero if it is not known.
     pub since: Timestamp,
 }
 

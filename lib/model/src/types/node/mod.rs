@@ -138,6 +138,20 @@ impl Node {
         self.status.state == NodeState::Down && self.status.has(ConditionKind::ReplacedByRestore)
     }
 
+    /// Whether it counts as down although its host replies, so that its containers may run on.
+    pub fn runs_unattended(&self) -> bool {
+        self.status.state == NodeState::Down && self.status.has(ConditionKind::HostReplies)
+    }
+
+    /// The time at which a node that is down has lost its session.
+    pub fn absent_since(&self) -> Timestamp {
+        let reason = self.status.conditions.first();
+        let since = reason.map(|reason| reason.since);
+        since
+            .filter(|since| *since != Timestamp::default())
+            .unwrap_or(self.status.since)
+    }
+
     /// The node's own attachment and those of its standalone containers.
     pub fn attachments(&self) -> impl Iterator<Item = &Attachment> {
         let of_containers = self.containers.iter().flat_map(|found| &found.attachments);

@@ -49,6 +49,9 @@ pub struct Service {
     /// The node on which each slot has last run, if the service waits for its nodes or has data
     /// there that no move takes along.
     pub slot_nodes: BTreeMap<u64, NodeId>,
+    /// The anonymous volumes that the tasks of a database pass on: by slot, their names by target.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited_volumes: BTreeMap<u64, BTreeMap<String, String>>,
     /// The controllers' latest decisions, oldest first. [`Service::decide`] writes them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub decisions: Vec<Decision>,

@@ -85,6 +85,10 @@ pub struct Task {
     /// neither for the restart policy nor against an update.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub excused: bool,
+    /// The mounts of its slot's [`super::Service::inherited_volumes`]. They take the place of its
+    /// anonymous volumes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inherited_volumes: Vec<Mount>,
 }
 
 /// The part of a task that changes during its life. Every intermediate state is written to the log
@@ -139,6 +143,12 @@ impl Task {
     /// because it runs until its container has succeeded.
     pub fn is_wanted(&self) -> bool {
         self.desired_state <= TaskState::Complete
+    }
+
+    /// The mounts of its specification, and then those that it inherits.
+    pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
+        let own = self.spec.container.mounts.iter();
+        own.chain(&self.inherited_volumes)
     }
 
     /// The ports that the task publishes on its own node alone.
@@ -294,6 +304,12 @@ pub struct ContainerStatus {
     /// The kind of its program, which may be its image's default. Known from Ready on.
     #[serde(skip_serializing_if = "ProgramKind::is_other")]
     pub program_kind: ProgramKind,
+    /// The names of a database's anonymous volumes, by target. Known from Ready on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub anonymous_volumes: BTreeMap<String, String>,
+    /// Whether its writable bind mounts are all on network file systems. Known from Ready on.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub has_network_binds: bool,
 }
 
 /// The specification of a service's tasks.

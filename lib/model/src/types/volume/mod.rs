@@ -17,7 +17,7 @@ pub use self::standby::*;
 pub use self::user::*;
 use super::{Labels, Meta};
 use crate::{
-    id::{NodeId, VolumeId},
+    id::{NodeId, ServiceId, VolumeId},
     time::Timestamp,
 };
 
@@ -91,6 +91,21 @@ pub struct Volume {
     /// Whether its data was lost with all hosts. No task mounts it until it has a home again.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub awaits_restore: bool,
+    /// The service whose tasks inherit it, if it is anonymous.
+    #[serde(skip_serializing_if = "ServiceId::is_empty")]
+    pub owner: ServiceId,
+    /// Whether that service was removed, so that the nodes in `old_copies` delete their copies.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_discarded: bool,
+    /// The number that the home is to write into its stamp. It only rises.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<u64>,
+    /// The highest checkpoint that is on the home's disk. A lower one there is from an old disk image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmed_checkpoint: Option<u64>,
+    /// Whether the data is missing because the home has only such an older state.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_outdated: bool,
     /// What the operator should know: why a move was aborted, or who started without the data.
     pub message: String,
 }

@@ -60,7 +60,7 @@ pub enum Protection {
     /// The volume has another policy, or its tasks fail over as in Docker: it has logs or a cache, or
     /// each replica has its own.
     Absent,
-    /// Only proxies write to it. It moves with them, but they wait for no lost node.
+    /// Only proxies write to it, or it is an anonymous one of Redis. It moves with them, but they wait for no lost node.
     Movable,
     /// It exists once. It moves with its tasks, which wait for a lost node.
     Awaited,
@@ -87,7 +87,13 @@ impl Volume {
         }
 
         let protected = || self.writers().filter(|user| user.is_protected());
-        if protected().any(VolumeUser::is_database) {
+        // Whoever wants the data of Redis to outlast a host mounts a volume for it.
+        let is_cache = |user: &VolumeUser| {
+            !self.owner.is_empty() && user.program_kind == ProgramKind::MemoryStore
+        };
+        if protected().next().is_some() && protected().all(is_cache) {
+            Protection::Movable
+        } else if protected().any(VolumeUser::is_database) {
             Protection::Awaited
         } else if self.writers().any(|user| user.has_replicas) || protected().next().is_none() {
             Protection::Absent
@@ -121,6 +127,11 @@ impl Volume {
         self.protection() != Protection::Absent
             && standby.is_none_or(|standby| standby.is_automatic)
             && !self.writers().any(VolumeUser::is_database)
+    }
+
+    /// Whether an older state of it must be noticed: tasks wait for it, or it has copies to spoil.
+    pub fn has_checkpoints(&self) -> bool {
+        self.waits_for_home() || self.standby.is_some() || self.is_backed_up()
     }
 
     /// Whether a service that exists names it, and does not call it a cache.

@@ -73,7 +73,7 @@ impl VolumeUser {
 
     /// Whether it runs a known database server.
     pub fn is_database(&self) -> bool {
-        self.program_kind == ProgramKind::Database
+        self.program_kind.is_database()
     }
 
     /// Whether it can write to the volume.
@@ -144,6 +144,8 @@ pub enum ProgramKind {
     Other,
     /// A database server. Two of them corrupt one directory.
     Database,
+    /// A database server that is mostly used as a cache: Redis or Valkey.
+    MemoryStore,
     /// A reverse proxy. It can get its certificates again, and all other services wait while it does.
     Proxy,
 }
@@ -152,6 +154,11 @@ impl ProgramKind {
     /// Whether nothing is known about the program.
     pub const fn is_other(&self) -> bool {
         matches!(self, Self::Other)
+    }
+
+    /// Whether it is a known database server.
+    pub const fn is_database(self) -> bool {
+        matches!(self, Self::Database | Self::MemoryStore)
     }
 }
 

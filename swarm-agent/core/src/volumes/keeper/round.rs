@@ -160,7 +160,10 @@ impl Round {
 
         let needs_users = matches!(
             step,
-            NodeStep::Report(VolumeFact::Sealed) | NodeStep::SetAsideUnused | NodeStep::Compare(_)
+            NodeStep::Report(VolumeFact::Sealed)
+                | NodeStep::SetAsideUnused
+                | NodeStep::DeleteUnused
+                | NodeStep::Compare(_)
         );
         if let NodeStep::Report(fact) = &step
             && !needs_users
@@ -196,6 +199,13 @@ impl Round {
         let is_unused = users.iter().all(|user| !user.is_running);
         if step == NodeStep::SetAsideUnused && is_unused {
             let action = Action::Apply(NodeStep::SetAside);
+            self.start(Stage::Applying, name, action, context);
+            return Ok(None);
+        }
+        if step == NodeStep::DeleteUnused && users.iter().any(|user| !user.is_task) {
+            self.reported.send(name, VolumeFact::Deleted, context);
+        } else if step == NodeStep::DeleteUnused && is_unused {
+            let action = Action::Apply(NodeStep::Delete);
             self.start(Stage::Applying, name, action, context);
             return Ok(None);
         }

@@ -233,7 +233,11 @@ impl Source {
             }
             Stage::Reading if pass.is_last => self.begin_last_pass(id, &pass, context)?,
             Stage::Reading => {
-                outcome.into_disk()?.data(&pass.id).map_err(refusal)?;
+                let volume = context.record(&pass.name);
+                let volume = volume
+                    .filter(|volume| volume.id == pass.id)
+                    .ok_or(CopyError::Cancelled)?;
+                outcome.into_disk()?.data(volume).map_err(refusal)?;
                 let sending = self.live_pass(&pass, context.now);
                 self.send(id, sending, context);
             }

@@ -4,6 +4,29 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The types of file systems that several hosts can mount at once.
+const NETWORK_TYPES: [&str; 19] = [
+    "beegfs",
+    "ceph",
+    "cifs",
+    "fuse.ceph-fuse",
+    "fuse.gcsfuse",
+    "fuse.glusterfs",
+    "fuse.juicefs",
+    "fuse.mfs",
+    "fuse.rclone",
+    "fuse.s3fs",
+    "fuse.seaweedfs",
+    "fuse.sshfs",
+    "gfs2",
+    "gpfs",
+    "lustre",
+    "nfs",
+    "nfs4",
+    "ocfs2",
+    "smb3",
+];
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct HostMount {
     pub point: PathBuf,
@@ -11,6 +34,8 @@ pub struct HostMount {
     pub shared: bool,
     /// It receives the mounts of another one.
     pub slave: bool,
+    /// Its file system is one that other hosts can mount too.
+    pub is_network: bool,
 }
 
 /// The mount that a path is on.
@@ -67,12 +92,14 @@ fn find(table: &str, path: &Path) -> Option<HostMount> {
 fn parse(line: &str) -> Option<HostMount> {
     let mut fields = line.split(' ');
     let point = fields.nth(4)?.replace("\\040", " ").replace("\\134", "\\");
-    let optional: Vec<_> = fields.skip(1).take_while(|field| *field != "-").collect();
+    let optional = fields.by_ref().skip(1).take_while(|field| *field != "-");
+    let optional: Vec<_> = optional.collect();
     let has = |tag| optional.iter().any(|field| field.starts_with(tag));
     Some(HostMount {
         point: point.into(),
         shared: has("shared:"),
         slave: has("master:"),
+        is_network: NETWORK_TYPES.contains(&fields.next()?),
     })
 }
 
@@ -85,7 +112,7 @@ mod tests {
         let table = "1 0 8:1 / / rw shared:1 - ext4 /dev/a rw\n\
                      2 1 0:2 / /a\\040b rw shared:2 - tmpfs x rw\n\
                      3 2 0:3 / /a\\040b rw master:2 - tmpfs x rw\n\
-                     4 1 0:4 / /srv rw - tmpfs shared:9 rw\n";
+                     4 1 0:4 / /srv rw - nfs4 shared:9 rw\n";
         for (path, point, shared, slave) in [
             ("/srv2", "/", true, false),
             ("/a b/c", "/a b", false, true),
@@ -95,6 +122,7 @@ mod tests {
                 point: point.into(),
                 shared,
                 slave,
+                is_network: path == "/srv",
             };
             assert_eq!(find(table, Path::new(path)), Some(expected));
         }

@@ -2,7 +2,7 @@
 //! object. What fails in between leaves nothing but named volumes, and those only when they are
 //! complete; Docker keeps them as well.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::snapshots::PrepareSnapshotRequest;
@@ -55,7 +55,7 @@ impl Engine {
         setup.log_driver = with_default(setup.log_driver.take(), self.config.log_driver.as_ref());
         let mut image = self.images.runnable_image(&setup.spec.image).await?;
         log_plugin::check(&self.config.plugins, setup.log_driver.as_ref()).await?;
-        let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
+        let completed = self.complete_setup(id, &mut setup, &mut image.defaults)?;
         check_binds(&setup.spec).await?;
         let snapshotter = &self.config.snapshotter;
         let removing = self.containers.lock(id).await;
@@ -389,26 +389,9 @@ impl Creation {
         Ok(())
     }
 
-    /// The user's mounts, and an anonymous volume wherever the image declares one and nothing is
-    /// mounted. Each with the place of its data on the host.
+    /// The mounts, each with the place of its data on the host.
     fn mounts(&self) -> Result<Vec<(Mount, PathBuf)>, Error> {
-        let mut mounts = self.setup.spec.mounts.clone();
-        for target in self
-            .image
-            .defaults
-            .volumes
-            .iter()
-            .map(|path| normalise(path))
-        {
-            let taken = |mount: &Mount| normalise(&mount.target) == target;
-            // The setup of a standalone container has been completed with them.
-            if self.setup.standalone.is_none() && !mounts.iter().any(taken) {
-                mounts.push(Mount {
-                    target,
-                    ..Mount::default()
-                });
-            }
-        }
+        let mounts = self.setup.spec.mounts.clone();
         let located = mounts.into_iter().enumerate().map(|(index, mount)| {
             validate(&mount)?;
             let source = self.source(&mount, index)?;
@@ -425,9 +408,6 @@ impl Creation {
             }
             MountKind::Volume(volume) if !volume.source.is_empty() => {
                 self.volumes.data(&volume.source)
-            }
-            MountKind::Volume(volume) if volume.options.is_empty() => {
-                Ok(self.directory.anonymous_volume(index))
             }
             MountKind::Volume(volume) => {
                 check_options(&mount.target, &volume.options)?;
@@ -455,12 +435,8 @@ impl Creation {
             copied.map_err(Error::file(COPY, path))
         };
         let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
-        if !wanted.driver.is_local() || (name.is_empty() && !options.is_empty()) {
+        if !wanted.driver.is_local() || name.is_empty() {
             return Ok(Content::AtStart);
-        }
-        if name.is_empty() {
-            fs::create_dir_all(path).map_err(Error::file("create volume", path))?;
-            return copy(path, source.as_ref()).map(|()| Content::Present);
         }
         let now = time::now();
         let fill_new = |data: &Path| copy(data, source.as_ref().filter(|_| options.is_empty()));

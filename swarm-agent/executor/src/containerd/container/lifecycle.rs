@@ -370,6 +370,7 @@ impl Engine {
             )?;
         }
         self.mounts.recover_misplaced_data(id, &record.setup.spec)?;
+        let keeps_volumes = self.containers.directory(id).keeps_volumes().exists();
         self.containers.directory(id).mark_transient();
         // After this step containerd can no longer end anything that belongs to the container.
         let removed = self.remove_object_and_files(id, &stored.snapshotter).await;
@@ -379,6 +380,12 @@ impl Engine {
         self.mounts.release_volumes(id, &record.setup.spec).await;
         removed?;
         self.mounts.remove_task_volumes(id).await;
+        let removal = self
+            .mounts
+            .remove_anonymous_volumes(id, &record.setup.spec, keeps_volumes);
+        if let Err(error) = removal.await {
+            tracing::warn!(%error, "cannot remove an anonymous volume; it stays until `docker volume prune`");
+        }
         self.health.forget(id);
         self.events.publish(Event::Deleted { id: id.clone() });
         Ok(())

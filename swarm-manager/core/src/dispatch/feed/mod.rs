@@ -28,6 +28,7 @@ use swarm_model::{
     id::{NetworkId, NodeId, ServiceId},
     store::{ObjectId, Store},
     types::AddressHolder,
+    volumes::with_inherited_mounts,
 };
 
 use super::{HeartbeatTimes, feed::topic::Topic, view};
@@ -231,7 +232,9 @@ impl<T: Clone + PartialEq> Feed<T> {
         for task in view::tasks(store, node) {
             let fingerprint = Fingerprint::of_task(task);
             let key = AssignmentKey::Task(task.id.clone());
-            add(key, fingerprint, &|| Assignment::Task(task.clone()));
+            add(key, fingerprint, &|| {
+                Assignment::Task(with_inherited_mounts(task))
+            });
         }
         for file in view::files(store, node) {
             let key = AssignmentKey::File(file.id.clone());

@@ -88,7 +88,10 @@ impl<T: Clone + PartialEq> Feed<T> {
                         .service
                         .as_ref()
                         .and_then(|id| self.services.get(id));
-                    if service.is_some_and(|it| it.has_protected_ports) {
+                    // A node without an agent is a peer only while one of its tasks serves.
+                    if store.node(node).is_some_and(Node::runs_unattended) {
+                        self.note_node(store, node);
+                    } else if service.is_some_and(|it| it.has_protected_ports) {
                         self.note_peer(store, node);
                     }
                 }

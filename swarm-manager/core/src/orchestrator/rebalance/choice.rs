@@ -196,6 +196,7 @@ impl Replicas {
                 .container
                 .as_ref()
                 .is_some_and(|it| it.image_volume)
+                || !task.inherited_volumes.is_empty()
         };
         if counted(draft, service).any(has_volume) {
             return Err(Stay::new("its image declares a volume", false));

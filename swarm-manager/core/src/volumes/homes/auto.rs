@@ -45,7 +45,10 @@ pub(super) fn holds(draft: &Draft<'_>, volume: &Volume, user: &VolumeUser) -> bo
 
     match volume.protection() {
         Protection::Absent => false,
-        Protection::Movable => !is_away && !has_own_copy && volume.retry == MoveRetry::default(),
+        Protection::Movable => {
+            let can_move = !volume.is_outdated && volume.retry == MoveRetry::default();
+            !is_away && !has_own_copy && can_move
+        }
         Protection::Awaited if is_away && labelled_wait(draft, user).is_some() => false,
         Protection::Awaited => !has_own_copy || !is_further_instance(volume, user),
     }

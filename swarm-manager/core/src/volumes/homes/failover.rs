@@ -16,7 +16,7 @@ use swarm_model::{
 };
 
 use super::{
-    auto, hostname, is_up,
+    auto, checkpoints, hostname, is_up, local_data,
     placement::is_displaced,
     users::add_user,
     with_new_home,
@@ -72,8 +72,12 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
             volume.users.remove(index);
             volume.users.push(user);
         }
+        if mount.is_writable && volume.node == task.node {
+            checkpoints::issue(draft, &mut volume, 0);
+        }
         draft.put_volume(volume);
     }
+    warnings.extend(local_data::left_behind(draft, task));
     task.set_missing_data(warnings);
 }
 

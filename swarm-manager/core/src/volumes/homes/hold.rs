@@ -25,7 +25,7 @@ pub(crate) enum Hold {
 
 /// See [`Hold`].
 pub(crate) fn hold(draft: &Draft<'_>, task: &Task) -> Hold {
-    if task.spec.container.mounts.is_empty() && image_volume(task).is_none() {
+    if task.mounts().next().is_none() && image_volume(task).is_none() {
         return Hold::Free;
     }
     let is_evicted = followed(draft, task).iter().any(|(mount, policy)| {

@@ -1,15 +1,17 @@
 //! Data that no move takes along, such as a writable bind mount. The service remembers the node of
 //! each slot. `keep` and `move` require that node, and `auto` prefers it.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 
 use swarm_model::{
     id::{NodeId, ServiceId},
     labels::node_wait,
     store::Draft,
-    types::{Node, Service, ServiceMode, Task, TaskState, VolumePolicy},
+    types::{Condition, ConditionKind, Node, Service, ServiceMode, Task, TaskState, VolumePolicy},
     volumes::{MAX_TRACKED_REPLICAS, image_volume, local_data, policy_of},
 };
+
+use super::hostname;
 
 /// The first data of a task that holds it on the node where its slot has run.
 pub(super) fn holding_data(draft: &Draft<'_>, task: &Task) -> Option<String> {
@@ -64,6 +66,15 @@ pub(super) fn preferred_node<'d>(draft: &'d Draft<'_>, task: &Task) -> Option<(S
     Some((data, draft.node(node)?))
 }
 
+/// The warning for the only task of a service that starts away from such data.
+pub(super) fn left_behind(draft: &Draft<'_>, task: &Task) -> Option<Condition> {
+    let (data, node) = preferred_node(draft, task)?;
+    let host = hostname(draft, &node.id);
+    let text = format!("started without the data of {data}, which is on {host}");
+    (node.id != task.node && is_single(draft, task))
+        .then(|| Condition::new(ConditionKind::WithoutData, text))
+}
+
 /// Stores where each slot of a service with such data, or with [`node_wait::WAIT`], has last run.
 /// The history of tasks is too short for that.
 pub(super) fn remember_slot_nodes(draft: &mut Draft<'_>, id: &ServiceId) {
@@ -87,7 +98,16 @@ pub(super) fn remember_slot_nodes(draft: &mut Draft<'_>, id: &ServiceId) {
         ran.sort_by_key(|task| task.meta.age());
 
         nodes = service.slot_nodes.clone();
-        nodes.extend(ran.iter().map(|task| (task.slot, task.node.clone())));
+        let is_preference = !has_label && !requires_nodes(draft, service);
+        for task in ran {
+            let container = task.status.container.as_ref();
+            // A network file system has the data on every node.
+            if is_preference && container.is_some_and(|container| container.has_network_binds) {
+                nodes.remove(&task.slot);
+            } else {
+                nodes.insert(task.slot, task.node.clone());
+            }
+        }
     }
 
     if nodes != service.slot_nodes && !draft.is_full() {

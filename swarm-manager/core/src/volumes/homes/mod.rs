@@ -14,11 +14,14 @@
 //! |---|---|---|
 //! | `users` | the leader | the services of a volume, and the record of one that existed before |
 //! | `failover` | the leader | rule 2: whether a writer elsewhere keeps a copy of its own, or takes the home |
+//! | `inherited` | the leader | the anonymous volumes that a database's tasks pass on |
+//! | `checkpoints` | the leader | the marks by which a home notices that its disk was put back |
 //! | `recheck` | the leader | which copy is the latest after a restore |
 //! | `search` | the leader | which node has a volume without a home |
 //! | `writers` | the scheduler, the orchestrators | rule 1 |
 //! | `auto` | the scheduler, the orchestrators | rule 4 without a label |
 //! | `local_data` | the scheduler | the nodes of bind mounts, which have no home |
+//! | `shared_storage` | the scheduler, the orchestrators | rule 1 for shares and bind mounts, while an agent is stopped |
 //! | `placement` | the scheduler | where a task may run, with rules 3 and 4 |
 //! | `hold` | the orchestrators | whether a task stays on its node |
 //! | `reports` | the leader | what the nodes' reports change |
@@ -26,13 +29,16 @@
 
 mod adoption;
 mod auto;
+mod checkpoints;
 mod failover;
 mod hold;
+mod inherited;
 mod local_data;
 mod placement;
 mod recheck;
 mod reports;
 mod search;
+mod shared_storage;
 mod users;
 mod writers;
 
@@ -50,13 +56,16 @@ use swarm_model::{
 
 pub(crate) use adoption::{adopt, install_older_copy, promote};
 pub(crate) use auto::{labelled_wait, meets_constraints};
+pub(crate) use checkpoints::issue_checkpoints;
 pub(crate) use failover::note_placed;
 pub(crate) use hold::{Hold, Home, has_replaced_data, hold, home_of, is_at_home};
+pub(crate) use inherited::discard_inherited;
 pub(crate) use local_data::immovable_data;
 pub(crate) use placement::{Place, has_places, places, required_homes, returning};
 pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
 pub(crate) use search::{conclude_searches, is_searched};
+pub(crate) use shared_storage::may_still_write;
 pub(crate) use users::follow_service;
 pub(crate) use writers::{instance_nodes, is_exclusive};
 
@@ -107,6 +116,7 @@ pub(crate) fn with_new_home(
         promoted: None,
         restored_at: None,
         awaits_restore: false,
+        is_outdated: false,
         retry: MoveRetry::default(),
         old_copies,
         other_copies,

@@ -20,7 +20,7 @@ use swarm_model::{
 use super::{
     auto, hostname, is_up,
     local_data::{self, holding_data, immovable_data},
-    recheck, search,
+    recheck, search, shared_storage,
     writers::{self, has_instance, holder, wanted},
 };
 
@@ -102,12 +102,7 @@ pub(super) fn ranked<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<Followed<'d>>
         .into_iter()
         .filter_map(|(mount, policy)| {
             let (volume, service) = (draft.volume(&mount.name)?, draft.service(&task.service)?);
-            let user = user_of(
-                (&service.spec, &task.spec.container),
-                draft.cluster(),
-                volume,
-                &mount,
-            );
+            let user = user_of((&service.spec, task), draft.cluster(), volume, &mount);
             let (node, is_taken) = (
                 volume.node_of(&user.service),
                 holder(draft, volume, &user).is_some(),
@@ -162,11 +157,15 @@ pub(crate) fn has_places(draft: &Draft<'_>, task: &Task) -> bool {
         || holding_data(draft, task).is_some()
         || local_data::preferred_node(draft, task).is_some()
         || replica_copy(draft, task).is_some()
+        || shared_storage::wait(draft, task).is_some()
 }
 
 /// Where the task's data wants it, the best node first, or why it waits. If no node can take it and
 /// none is required, it is placed like any other task.
 pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Condition> {
+    if let Some(wait) = shared_storage::wait(draft, task) {
+        return Err(wait);
+    }
     let all = ranked(draft, task);
     let unavailable = |text: String| Condition::new(ConditionKind::VolumeUnavailable, text);
     check_volumes(draft, task, &all).map_err(unavailable)?;
@@ -349,11 +348,14 @@ fn awaited_until(
     let label = node_wait::wait(&service.spec.annotations.labels).unwrap_or_default();
     let wait = label.or_else(|| writers().next().map(|_| default))?;
     let since = match node.status.state {
+        // The 15 s that a stopped agent has had count against the wait of a failover.
+        NodeState::Down if label.is_none() && !waits_long => node.absent_since(),
         NodeState::Down => node.status.since,
         _ if node.is_shutting_down() => draft.now(),
         NodeState::Unknown | NodeState::Ready | NodeState::Disconnected => return None,
     };
-    (!wait.is_zero() && node_wait::is_home(node, wait, draft.now())).then(|| since + wait)
+    let until = since + wait;
+    (until > draft.now() && node_wait::is_home(node, wait, draft.now())).then_some(until)
 }
 
 /// The node that a label requires for data that cannot move.
@@ -423,6 +425,7 @@ fn obstacle(
     if let Some(node) = draft.node(&volume.node) {
         return match volume.data {
             _ if node.is_replaced() => Some(SEARCHING.into()),
+            VolumeData::Missing if volume.is_outdated && !volume.waits_for_home() => None,
             VolumeData::Missing => Some(volume.message.clone()),
             VolumeData::Expected
             | VolumeData::Chosen

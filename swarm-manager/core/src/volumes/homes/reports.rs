@@ -40,6 +40,11 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
         if own.and_then(|copy| copy.fingerprint.take()).is_some() {
             volume.set_aside_on = hostname(draft, node);
         }
+    } else if volume.is_discarded {
+        return;
+    } else if let VolumeFact::Checkpointed(checkpoint) = report.fact {
+        let issued = volume.checkpoint.min(Some(checkpoint)).filter(|_| is_home);
+        volume.confirmed_checkpoint = volume.confirmed_checkpoint.max(issued);
     } else if let Some(moving) = &mut volume.moving {
         of_move(moving, is_home, node, &report.fact, &hostname(draft, node));
     } else if volume.node.is_empty() {
@@ -85,6 +90,12 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
             );
             (VolumeData::Missing, Some(text))
         }
+        VolumeFact::Outdated => {
+            let text = format!(
+                "has older data on {home} than its tasks have written, as after the restore of a disk image: bring the newer disk back, or go on with the older data by `volume adopt {name} {home}`"
+            );
+            (VolumeData::Missing, Some(text))
+        }
         VolumeFact::Absent if holds_data && volume.waits_for_home() => {
             let text = format!(
                 "is missing on {home}: bring its disk back, or use `volume adopt {name} NODE`, with --empty to begin without the data"
@@ -103,12 +114,14 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
         | VolumeFact::CycleEnded { .. }
         | VolumeFact::Watched(_)
         | VolumeFact::Diverged
+        | VolumeFact::Checkpointed(_)
         | VolumeFact::Deleted => return true,
     };
     if message.is_some() || volume.data == VolumeData::Missing {
         volume.message = message.unwrap_or_default();
     }
     volume.data = data;
+    volume.is_outdated = *fact == VolumeFact::Outdated;
     true
 }
 
@@ -126,6 +139,7 @@ fn begin_anew(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool
     }
     if !volume.policy().requires_home() && volume.data != VolumeData::Shared {
         volume.data = VolumeData::Expected;
+        volume.is_outdated = false;
     }
     live_tasks(draft, &volume.node, &volume.name)
         .next()
@@ -159,7 +173,11 @@ fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &Volum
             moving.error = format!("{host}: {reason}");
             sanitize(&mut moving.error);
         }
-        VolumeFact::Absent | VolumeFact::Removed | VolumeFact::Shared | VolumeFact::Blocked
+        VolumeFact::Absent
+        | VolumeFact::Removed
+        | VolumeFact::Shared
+        | VolumeFact::Blocked
+        | VolumeFact::Outdated
             if is_source =>
         {
             moving.error = format!("{host} does not have the data");
@@ -169,6 +187,7 @@ fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &Volum
         | VolumeFact::Removed
         | VolumeFact::Shared
         | VolumeFact::Blocked
+        | VolumeFact::Outdated
         | VolumeFact::Measured { .. }
         | VolumeFact::Progress(_)
         | VolumeFact::Copied(_)
@@ -178,6 +197,7 @@ fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &Volum
         | VolumeFact::CycleEnded { .. }
         | VolumeFact::Watched(_)
         | VolumeFact::Diverged
+        | VolumeFact::Checkpointed(_)
         | VolumeFact::Deleted => {}
     }
 }

@@ -3,6 +3,7 @@
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
+    rc::Rc,
     string::String,
     vec::Vec,
 };
@@ -17,13 +18,15 @@ use swarm_model::{
         VolumePolicy, VolumeUser,
     },
     volumes::{
-        MAX_TRACKED_REPLICAS, Mounted, kind_of_task, mounted, policy_for, prototype, replaced_by,
-        user_of,
+        MAX_TRACKED_REPLICAS, Mounted, has_mounts, kind_of_task, mounted, policy_for, prototype,
+        replaced_by, user_of,
     },
 };
 
 use super::{
-    failover, is_up,
+    failover,
+    inherited::pass_on_volumes,
+    is_up,
     local_data::remember_slot_nodes,
     placement::is_displaced,
     raise_epoch, search, with_new_home,
@@ -36,7 +39,7 @@ const REMEMBERED_USERS: usize = 16;
 /// A service's use of a volume.
 struct Use<'d> {
     /// A task that has the mount.
-    sample: &'d Task,
+    sample: Rc<Task>,
     mount: Mounted,
     /// The wanted tasks with the volume, by slot.
     tasks: Vec<&'d Task>,
@@ -52,12 +55,12 @@ pub(crate) fn follow_service(
     rng: &mut dyn Random,
 ) -> Option<Timestamp> {
     remember_slot_nodes(draft, id);
-    let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
-    let service = draft.service(id).filter(has_mounts);
+    pass_on_volumes(draft, id);
+    let service = draft.service(id).filter(|service| has_mounts(service));
     let service = service.filter(|it| !it.spec.mode.is_per_node()).cloned();
     let (mut names, mut records) = (BTreeSet::new(), Vec::new());
     if let Some(service) = &service {
-        for (name, found) in uses(draft, service, &prototype(service, 1)) {
+        for (name, found) in uses(draft, service) {
             names.insert(name);
             let volume = found.record(draft, service, rng);
             records.extend(volume.map(|it| found.noted_in(draft, it, service)));
@@ -102,26 +105,32 @@ fn review_records(draft: &mut Draft<'_>, id: &ServiceId, uses: &BTreeSet<String>
     put_all(draft, reviewed);
 }
 
-fn uses<'d>(
-    draft: &'d Draft<'_>,
-    service: &'d Service,
-    first: &'d Task,
-) -> BTreeMap<String, Use<'d>> {
+fn uses<'d>(draft: &'d Draft<'_>, service: &'d Service) -> BTreeMap<String, Use<'d>> {
     let new = |sample, mount| Use {
         sample,
         mount,
         tasks: Vec::new(),
         has_run: false,
     };
-    let (mode, mounts) = (service.spec.mode, mounted(first));
-    let is_per_slot = !mode.is_job() && mounts.iter().any(|it| it.is_per_slot);
+    let (mode, mounts) = (service.spec.mode, mounted(&prototype(service, 1)));
+    let inherits = !service.inherited_volumes.is_empty();
+    let is_per_slot = !mode.is_job() && (inherits || mounts.iter().any(|it| it.is_per_slot));
     let slots = mode.concurrent_tasks().filter(|_| is_per_slot);
     let slots = slots.map_or(1, |it| it.min(limits::max_tasks(&service.spec)));
     // The tasks of a large service with a cache are not read at every step.
-    let reads_tasks = (mounts.iter()).any(|it| policy_for(draft, service, it, None).is_some());
-    let others = (2..=slots).flat_map(|slot| mounted(&prototype(service, slot)));
-    let all = mounts.into_iter().chain(others);
-    let mut uses: BTreeMap<_, _> = all.map(|it| (it.name.clone(), new(first, it))).collect();
+    let reads_tasks =
+        inherits || (mounts.iter()).any(|it| policy_for(draft, service, it, None).is_some());
+    let mut uses = BTreeMap::new();
+    // An inherited volume also outlasts the scaling down of its slot.
+    let further = (2..=slots).chain(service.inherited_volumes.keys().copied());
+    for slot in core::iter::once(1).chain(further) {
+        let sample = Rc::new(prototype(service, slot));
+        for mount in mounted(&sample) {
+            let name = mount.name.clone();
+            uses.entry(name)
+                .or_insert_with(|| new(Rc::clone(&sample), mount));
+        }
+    }
     let tasks = reads_tasks.then(|| draft.tasks_of_service(&service.id));
     let mut tasks: Vec<&Task> = tasks.into_iter().flatten().collect();
     tasks.sort_by_key(|it| it.slot);
@@ -131,7 +140,7 @@ fn uses<'d>(
             if task.is_wanted() || uses.contains_key(&mount.name) {
                 let found = uses
                     .entry(mount.name.clone())
-                    .or_insert_with(|| new(task, mount));
+                    .or_insert_with(|| new(Rc::new(task.clone()), mount));
                 found.has_run |= task.started.is_some() || task.status.container.is_some();
                 found.tasks.extend(is_wanted.then_some(task));
             }
@@ -185,10 +194,13 @@ impl Use<'_> {
 
     fn noted_in(&self, draft: &Draft<'_>, mut volume: Volume, service: &Service) -> Volume {
         let follows = |slot| policy_for(draft, service, &self.mount, slot).is_some();
-        let index = add_user(draft, &mut volume, service, self.sample, &self.mount);
+        let index = add_user(draft, &mut volume, service, &self.sample, &self.mount);
         let (mut user, mode) = (volume.users[index].clone(), service.spec.mode);
         let is_idle_job = mode.is_job() && service.cron.is_none() && self.tasks.is_empty();
         user.is_active = follows(None) && mode.concurrent_tasks() > Some(0) && !is_idle_job;
+        // The slot of an inherited volume may have been scaled away.
+        user.is_active &=
+            volume.owner.is_empty() || Some(self.sample.slot) <= mode.concurrent_tasks();
         if user.program.is_some() && user.program_kind.is_other() {
             user.program_kind = self.reported_kind();
         }
@@ -271,13 +283,11 @@ pub(super) fn add_user(
     task: &Task,
     mount: &Mounted,
 ) -> usize {
-    let mut user = user_of(
-        (&service.spec, &task.spec.container),
-        draft.cluster(),
-        volume,
-        mount,
-    );
+    let mut user = user_of((&service.spec, task), draft.cluster(), volume, mount);
     user.is_deployed = true;
+    if mount.index >= task.spec.container.mounts.len() {
+        volume.owner = service.id.clone();
+    }
     if let Some(index) = volume
         .users
         .iter()

@@ -7,9 +7,7 @@ use swarm_model::{
     id::NodeId,
     labels::volume::{WRITERS, has_many_writers},
     store::Draft,
-    types::{
-        Condition, ConditionKind, ProgramKind, Task, Volume, VolumeAccess, VolumePolicy, VolumeUser,
-    },
+    types::{Condition, ConditionKind, Task, Volume, VolumeAccess, VolumePolicy, VolumeUser},
     volumes::{Mounted, is_stateless, kind_of_task, live_tasks, mounted, policy_for, policy_of},
 };
 
@@ -181,7 +179,7 @@ pub(crate) fn is_exclusive(draft: &Draft<'_>, task: &Task) -> bool {
         .any(|mount| mount.is_writable && follows(mount));
     let excludes_anywhere = match policy_of(draft, service) {
         VolumePolicy::Keep | VolumePolicy::Move => !service.spec.mode.is_per_node(),
-        VolumePolicy::Auto => is_single(draft, task) && kind_of_task(task) == ProgramKind::Database,
+        VolumePolicy::Auto => is_single(draft, task) && kind_of_task(task).is_database(),
         VolumePolicy::Cache | VolumePolicy::Prefer => false,
     };
     has_home || (excludes_anywhere && !is_stateless(&task.spec.container))

@@ -22,7 +22,7 @@ pub(super) fn crowded_volumes(
     unplaced: impl Iterator<Item = ServiceId>,
 ) -> BTreeSet<String> {
     let services = unplaced.filter_map(|id| draft.service(&id));
-    let services = services.filter(|service| !service.spec.task.container.mounts.is_empty());
+    let services = services.filter(|service| swarm_model::volumes::has_mounts(service));
     let tasks = services.flat_map(|service| draft.tasks_of_service(&service.id));
     // A task without a reason has yet to meet the scheduler, or waits for its start order.
     let refused = tasks.filter(|task| {

@@ -16,7 +16,7 @@ use swarm_model::{
         Availability, Labels, Node, NodeState, Protection, Service, Task, Volume, VolumeData,
         VolumeMove,
     },
-    volumes::{followed, follows_at_rest, mounted, prototype},
+    volumes::{followed, follows_at_rest, has_mounts, mounted, prototype},
 };
 
 use super::Scheduler;
@@ -94,8 +94,7 @@ impl Group {
 
     fn gather(draft: &Draft<'_>, first: &Volume, purpose: Purpose) -> Result<Self, String> {
         let (is_move, is_restore) = (purpose == Purpose::Move, purpose == Purpose::Restore);
-        let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
-        let services = draft.services().filter(has_mounts);
+        let services = draft.services().filter(|service| has_mounts(service));
         let services = services.filter(|it| is_move || !it.spec.mode.is_per_node());
         let mut others: Vec<Task> = services.flat_map(|it| slots(draft, it)).collect();
         let (mut volumes, mut tasks) = (BTreeMap::new(), Vec::new());

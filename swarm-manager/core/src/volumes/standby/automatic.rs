@@ -91,7 +91,8 @@ fn review_watch(draft: &mut Draft<'_>, name: &str) {
         return;
     };
     let home = draft.node(&volume.node);
-    let has_no_agent = home.is_some_and(|home| home.status.state == NodeState::Disconnected);
+    let has_no_agent = home
+        .is_some_and(|home| home.status.state == NodeState::Disconnected || home.runs_unattended());
 
     let mut watch = volume.watch.filter(|_| volume.is_watched());
     if let Some(watch) = watch.as_mut().filter(|_| has_no_agent) {

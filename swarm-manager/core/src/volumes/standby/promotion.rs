@@ -80,6 +80,11 @@ fn plan(draft: &Draft<'_>, scheduler: &dyn Scheduler, name: &str) -> Option<Prom
         .volume(name)
         .filter(|volume| volume.active_user().is_some())?;
     let lost_since = lost_since(draft, volume)?;
+    let home = draft.node(&volume.node);
+    // A task that runs on without its agent may have written since the last report.
+    if volume.waits_for_home() && home.is_some_and(Node::runs_unattended) {
+        return None;
+    }
     let cycle = promotable(volume)?.cycle;
     let node = draft.node(&volume.standby.as_ref()?.copy_node)?;
 
@@ -101,9 +106,13 @@ fn plan(draft: &Draft<'_>, scheduler: &dyn Scheduler, name: &str) -> Option<Prom
 
     let users = volumes.iter().flat_map(|member| &member.users);
     let waits = users.filter_map(|user| labelled_wait(draft, user));
-    let wait = waits.max().unwrap_or(node_wait::BEFORE_FAILOVER);
+    let absent_since = home.map_or(lost_since, Node::absent_since);
+    let due = match waits.max() {
+        Some(wait) => lost_since + wait,
+        None => absent_since + node_wait::BEFORE_FAILOVER,
+    };
     Some(Promotion {
-        due: lost_since + wait,
+        due,
         volumes,
         node: node.clone(),
         cycle,

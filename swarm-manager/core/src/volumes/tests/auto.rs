@@ -4,43 +4,13 @@
 use swarm_agent_core::volumes::admit;
 use swarm_model::{
     labels::{node_wait::WAIT, volume::MAX_DOWNTIME},
-    types::{
-        BindMount, ContainerStatus, FeatureLevel, ProgramKind, UpdateConfig, UpdateOrder,
-        VolumePolicy,
-    },
+    types::{FeatureLevel, ProgramKind, VolumePolicy},
 };
 
 use super::*;
 
-const NOWHERE: [&str; 0] = [];
 /// Of a node's 8 GiB.
 const MOST_MEMORY: i64 = 6 << 30;
-
-fn postgres(name: &str) -> ServiceSpec {
-    program(name, "postgres")
-}
-
-fn on(node: &str, mut spec: ServiceSpec) -> ServiceSpec {
-    constrain(&mut spec, node);
-    spec
-}
-
-fn with_bind(mut spec: ServiceSpec, source: &str) -> ServiceSpec {
-    let bind = BindMount {
-        source: source.into(),
-        ..BindMount::default()
-    };
-    spec.task.container.mounts[0].kind = MountKind::Bind(bind);
-    spec
-}
-
-fn start_first(mut spec: ServiceSpec) -> ServiceSpec {
-    spec.update = Some(UpdateConfig {
-        order: UpdateOrder::StartFirst,
-        ..UpdateConfig::default()
-    });
-    spec
-}
 
 impl World {
     fn assert_runs_with_data(&self, service: &ServiceId, node: &str) {
@@ -68,16 +38,13 @@ impl World {
     /// Has the node of the service's task report the kind of its image's default command.
     fn report_kind(&mut self, service: &ServiceId, program_kind: ProgramKind) {
         let task = self.cluster.running(service)[0].clone();
-        let mut status = task.status;
-        status.timestamp = self.cluster.now;
-        status.container = Some(ContainerStatus {
-            program_kind,
-            ..ContainerStatus::default()
-        });
-
-        let report = Report::Tasks([(task.id, status)].into());
-        self.cluster.send_report(&task.node, &report);
-        self.run();
+        self.report_container(
+            &task,
+            ContainerStatus {
+                program_kind,
+                ..ContainerStatus::default()
+            },
+        );
     }
 }
 
@@ -516,4 +483,29 @@ fn an_agent_of_the_previous_release_gets_a_policy_that_it_can_read() {
     let assigned = assignments_for(&world.cluster.store, &id("n2"));
     let info = assignments::volumes(&assigned).next().unwrap();
     assert_eq!(info.volume.policy(), VolumePolicy::Prefer);
+}
+
+#[test]
+fn a_bind_mount_that_was_left_behind_is_named_unless_it_is_on_a_network_file_system() {
+    for (has_network_binds, after_update, warning) in [
+        (
+            false,
+            "n2",
+            "started without the data of the bind mount at /4, which is on n2",
+        ),
+        (true, "n1", ""),
+    ] {
+        let (mut world, app) = World::with(with_bind(program("app", "app"), "/srv/files"));
+        let task = world.cluster.running(&app)[0].clone();
+        let container = ContainerStatus {
+            has_network_binds,
+            ..ContainerStatus::default()
+        };
+        world.report_container(&task, container);
+
+        world.update(&app, |spec| spec.task.force_update += 1);
+        assert_eq!(world.places(&app), [after_update]);
+        world.set("n2", Availability::Drain);
+        assert_eq!(world.errors(&app), [warning]);
+    }
 }

@@ -246,3 +246,23 @@ fn a_label_for_a_standby_needs_no_other_and_its_copy_waits_for_the_operator() {
     world.lose_for("n2", 60);
     assert_eq!(world.volume().hostname, "n2");
 }
+
+#[test]
+fn a_volume_that_was_deleted_under_its_task_is_an_error_until_the_advised_restart() {
+    let (mut world, db) = World::under_none(database("db", ""));
+    let report = VolumeReport::of(world.volume(), VolumeFact::Absent);
+    world
+        .cluster
+        .send_report(&id("n2"), &Report::Volume(report));
+    assert!(world.problem().unwrap().is_error);
+    assert_eq!(
+        world.advice("volume"),
+        "swarm-manager service update --force db"
+    );
+
+    world.disk("n2").copy = None;
+    world.update(&db, |spec| spec.task.force_update += 1);
+    assert_eq!(world.advice("volume"), "swarm-manager volume adopt data n2");
+    world.adopt("n2", false).unwrap();
+    assert_eq!(world.problem(), None);
+}

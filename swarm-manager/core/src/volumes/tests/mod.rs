@@ -1,10 +1,13 @@
 //! A cluster whose nodes have disks.
 
 mod auto;
+mod checkpoints;
 mod failover;
 mod homes;
+mod inherited;
 mod sharing;
 mod strict;
+mod unattended;
 
 use alloc::{
     collections::BTreeMap,
@@ -22,8 +25,8 @@ use swarm_model::{
     requests::{Problem, VolumeChange},
     store::{Object, Transaction},
     types::{
-        Availability, Labels, Mount, MountKind, MovePhase, ServiceMode, ServiceSpec, Task,
-        TaskState, Volume, VolumeMount,
+        Availability, BindMount, ContainerStatus, Labels, Mount, MountKind, MovePhase, ServiceMode,
+        ServiceSpec, Task, TaskState, UpdateConfig, UpdateOrder, Volume, VolumeMount,
     },
     volumes::{VolumeFact, VolumeReport, mounted},
 };
@@ -35,6 +38,8 @@ use crate::{
     leader::Report,
     testing::Cluster,
 };
+
+const NOWHERE: [&str; 0] = [];
 
 pub(crate) fn mount(source: &str) -> Mount {
     Mount {
@@ -61,6 +66,32 @@ pub(crate) fn database(name: &str, policy: &str) -> ServiceSpec {
 pub(crate) fn program(name: &str, program: &str) -> ServiceSpec {
     let mut spec = database(name, "");
     spec.task.container.args = [program.into()].into();
+    spec
+}
+
+fn postgres(name: &str) -> ServiceSpec {
+    program(name, "postgres")
+}
+
+fn on(node: &str, mut spec: ServiceSpec) -> ServiceSpec {
+    constrain(&mut spec, node);
+    spec
+}
+
+fn with_bind(mut spec: ServiceSpec, source: &str) -> ServiceSpec {
+    let bind = BindMount {
+        source: source.into(),
+        ..BindMount::default()
+    };
+    spec.task.container.mounts[0].kind = MountKind::Bind(bind);
+    spec
+}
+
+fn start_first(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.update = Some(UpdateConfig {
+        order: UpdateOrder::StartFirst,
+        ..UpdateConfig::default()
+    });
     spec
 }
 
@@ -262,6 +293,7 @@ impl World {
                 }
                 NodeStep::SetAside
                 | NodeStep::SetAsideUnused
+                | NodeStep::DeleteUnused
                 | NodeStep::Compare(_)
                 | NodeStep::Delete => {
                     disk.copy = None;
@@ -269,6 +301,29 @@ impl World {
                 NodeStep::SetAsideIncoming | NodeStep::DeleteIncoming => disk.incoming = None,
             }
         }
+    }
+
+    /// Has a task's node report facts about its container.
+    fn report_container(&mut self, task: &Task, container: ContainerStatus) {
+        let mut status = task.status.clone();
+        status.timestamp = self.cluster.now;
+        status.container = Some(container);
+
+        let report = Report::Tasks([(task.id.clone(), status)].into());
+        self.cluster.send_report(&task.node, &report);
+        self.run();
+    }
+
+    /// The command that `status` advises for its first problem with this kind of object.
+    fn advice(&self, object: &str) -> String {
+        let Cluster { store, now, .. } = &self.cluster;
+        let seen = control::Observations {
+            nodes: store.nodes().cloned().collect(),
+            ..control::Observations::default()
+        };
+        let mut problems = control::findings(store, &seen, *now).problems.into_iter();
+        let problem = problems.find(|problem| problem.object == object).unwrap();
+        problem.remedy.split("   #").next().unwrap().into()
     }
 
     pub(crate) fn crash(&mut self, service: &ServiceId) {

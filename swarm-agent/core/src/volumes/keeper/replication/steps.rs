@@ -94,7 +94,7 @@ impl Replication {
             Step::CheckLocal => check_local(member.name(), &*outcome.into_disk()?)?,
             Step::CheckData => {
                 let disk = outcome.into_disk()?;
-                let data = disk.data(&member.volume().id);
+                let data = disk.data(member.volume());
                 data.map_err(|text| CopyError::Node(text.into()))?;
             }
             Step::CheckUnchanged => {

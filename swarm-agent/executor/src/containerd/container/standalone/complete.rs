@@ -1,5 +1,5 @@
-//! Completes the setup of a new standalone container with what the node decides: the names of
-//! anonymous volumes, the limits that the kernel has, the runtime and the hostname.
+//! Completes the setup of a new container with what the node decides: the names of anonymous volumes,
+//! and for a standalone one the limits that the kernel has, the runtime and the hostname.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,10 +15,11 @@ use crate::Error;
 use crate::containerd::{Engine, runtime};
 use crate::host::cgroups::CgroupSupport;
 use crate::oci::mounts::normalise;
-use crate::spec::ContainerSetup;
+use crate::spec::{ContainerId, ContainerSetup};
+use crate::task_volumes;
 
 /// What the creation has to know of the completion.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Completed {
     /// The names that were generated.
     pub(crate) volumes: Vec<String>,
@@ -26,14 +27,17 @@ pub(crate) struct Completed {
 }
 
 impl Engine {
-    /// Changes nothing for a task.
     pub(crate) fn complete_setup(
         &self,
+        id: &ContainerId,
         setup: &mut ContainerSetup,
         image: &mut ImageDefaults,
     ) -> Result<Completed, Error> {
         let Some(options) = &mut setup.standalone else {
-            return Ok(Completed::default());
+            return Ok(Completed {
+                volumes: task_volumes::complete(id, &mut setup.spec, &image.volumes),
+                warnings: Vec::new(),
+            });
         };
         let name = &options.runtime;
         if !name.is_empty() && !runtime::is_selectable(name, &self.config) {

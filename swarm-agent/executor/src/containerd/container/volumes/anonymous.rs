@@ -1,9 +1,10 @@
-//! The anonymous volumes of a task are directories in that of its container. Where their data must
-//! outlive the container, they become volumes with names.
+//! The anonymous volumes of a task, which end with its container unless they are kept. Those of a
+//! container from before 0.7.0 are directories in its own, and become volumes where that matters.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use swarm_agent_volumes::copy::copy_tree;
@@ -14,9 +15,10 @@ use swarm_model::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_model::types::{ContainerSpec, Labels, MountKind, VolumeDriver};
 
 use super::VolumeMounts;
-use crate::Error;
-use crate::executor::Event;
+use crate::container_dir::write_file;
+use crate::executor::{Container, Event};
 use crate::spec::ContainerId;
+use crate::{Error, task_volumes};
 
 impl VolumeMounts {
     pub(crate) async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
@@ -27,9 +29,72 @@ impl VolumeMounts {
         let all = fs::read_dir(self.containers.directory(id).anonymous_volumes());
         for entry in all.into_iter().flatten().flatten() {
             let name = [random_hex()?, random_hex()?].concat();
-            self.keep_directory(id, &entry.path(), &name, &labels)?;
+            if !entry.path().is_symlink() {
+                self.keep_directory(id, &entry.path(), &name, &labels)?;
+            }
+        }
+        write_file(&self.containers.directory(id).keeps_volumes(), b"")
+    }
+
+    /// Removes the anonymous volumes of a task whose container is gone.
+    pub(in crate::containerd::container) async fn remove_anonymous_volumes(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+        keeps_files: bool,
+    ) -> Result<(), Error> {
+        for (_, name, _) in task_volumes::named(id, spec) {
+            let Some(volume) = self.volumes.get(name)? else {
+                continue;
+            };
+            // The next task of a database inherits a volume that has a stamp.
+            let is_kept = self.volumes.stamp(name)?.is_some()
+                || (keeps_files && has_files(&volume.mountpoint));
+            if !is_kept && self.containers.volume_users(name).await?.is_empty() {
+                blocking(|| self.volumes.remove(name, Vec::new()))?;
+            }
         }
         Ok(())
+    }
+
+    pub(crate) async fn anonymous_volumes(
+        &self,
+        task: &Container,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        let named = task_volumes::named(&task.id, &task.spec);
+        let named = named.map(|(target, name, _)| (target.clone(), name.clone()));
+        let mut volumes: BTreeMap<_, _> = named.collect();
+
+        let _listing = self.containers.lock(&task.id).await;
+        for (number, target, origin) in task_volumes::unnamed(&task.spec, &task.effective.volumes) {
+            let data = self.containers.directory(&task.id).anonymous_volume(number);
+            let name = task_volumes::name(&task.id, &target, origin);
+            if blocking(|| self.list_directory(&data, &name))? {
+                volumes.insert(target, name);
+            }
+        }
+        Ok(volumes)
+    }
+
+    /// Renames a directory to a volume, under a container that may be writing to it, and leaves a
+    /// link. Returns whether that volume has the data: no copy to another disk would be whole.
+    fn list_directory(&self, data: &Path, name: &str) -> Result<bool, Error> {
+        if data.is_symlink() || !data.exists() {
+            return Ok(self.volumes.get(name)?.is_some());
+        }
+        let labels = [(ANONYMOUS_VOLUME_LABEL.to_owned(), String::new())].into();
+        let volume =
+            (self.volumes).ensure(name, &labels, &BTreeMap::new(), time::now(), |_| Ok(()))?;
+
+        let renamed = fs::rename(data, &volume.mountpoint);
+        if matches!(&renamed, Err(error) if error.kind() == io::ErrorKind::CrossesDevices) {
+            return self.volumes.remove(name, Vec::new()).map(|()| false);
+        }
+        renamed
+            .and_then(|()| swarm_disk::sync_parent(&volume.mountpoint))
+            .and_then(|()| symlink(&volume.mountpoint, data))
+            .map_err(Error::file("list the anonymous volume", data))?;
+        Ok(true)
     }
 
     /// Releases before 0.4.0 ignored the options of an unnamed volume. What such a task has written
@@ -59,7 +124,7 @@ impl VolumeMounts {
         name: &str,
         labels: &Labels,
     ) -> Result<(), Error> {
-        if !fs::read_dir(data).is_ok_and(|mut content| content.next().is_some()) {
+        if !has_files(data) {
             return Ok(());
         }
         blocking(|| {
@@ -74,6 +139,10 @@ impl VolumeMounts {
         self.events.publish(Event::VolumeCreated { name, driver });
         Ok(())
     }
+}
+
+fn has_files(directory: &Path) -> bool {
+    fs::read_dir(directory).is_ok_and(|mut content| content.next().is_some())
 }
 
 /// `to` is an empty directory.

@@ -3,7 +3,7 @@
 
 mod anonymous;
 pub(super) mod fill;
-pub(super) mod host_mounts;
+pub(in crate::containerd) mod host_mounts;
 mod mounts;
 mod plugin;
 

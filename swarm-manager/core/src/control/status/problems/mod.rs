@@ -86,7 +86,8 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
         .services()
         .filter(|_| recovery.is_none_or(|it| it.is_resumed))
     {
-        all.extend(services::problems(store, service, &ejections, now));
+        let found = services::problems(store, service, &ejections, now);
+        all.extend(found.map(|problem| volumes::with_end_of_writer(store, problem)));
         all.extend(decisions::problems(store, service, now));
         all.extend(members::problem(store, service, now));
     }

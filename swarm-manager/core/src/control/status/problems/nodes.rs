@@ -18,6 +18,9 @@ use swarm_model::{
 
 use super::{GRACE, Observations, expiries::time_left, health, is_ready, subject};
 
+const DOWN: &str = "the node is down";
+const NOT_CONNECTED: &str = "the node is not connected";
+
 pub(super) fn of_managers(seen: &Observations) -> Vec<Problem> {
     let managers = seen.nodes.iter().filter(|node| node.manager.is_some());
     let lost = managers.clone().filter(|node| {
@@ -51,9 +54,18 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
         ..Problem::new(ProblemKind::NodeDown, subject(node), summary).because(&status.message)
     };
     match status.state {
+        NodeState::Down | NodeState::Disconnected if status.has(ConditionKind::HostReplies) => {
+            let is_down = status.state == NodeState::Down;
+            let problem = Problem {
+                is_error: is_down && node.spec.availability != Availability::Drain,
+                ..away(if is_down { DOWN } else { NOT_CONNECTED })
+            };
+            let remedy = format!("systemctl restart swarm-agent   # on {}", problem.name);
+            Vec::from([problem.then(remedy)])
+        }
         NodeState::Down => Vec::from([Problem {
             is_error: node.spec.availability != Availability::Drain,
-            ..away("the node is down")
+            ..away(DOWN)
         }]),
         NodeState::Disconnected if floor::is_refused(node) => {
             let problem = away("its release is too old, so it is refused").severe();
@@ -64,7 +76,7 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
             Vec::from([problem.then(remedy)])
         }
         NodeState::Unknown | NodeState::Disconnected if now.since(status.since) >= GRACE => {
-            Vec::from([away("the node is not connected")])
+            Vec::from([away(NOT_CONNECTED)])
         }
         NodeState::Unknown | NodeState::Disconnected => Vec::new(),
         NodeState::Ready => warnings(node).chain(certificate(node, now)).collect(),

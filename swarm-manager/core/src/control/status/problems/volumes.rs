@@ -7,8 +7,11 @@ use swarm_model::{
     requests::{Problem, ProblemKind, node_argument},
     store::Store,
     time::Timestamp,
-    types::{Availability, Node, NodeState, Service, Volume, VolumeData, VolumePolicy},
-    volumes::{copies_warning, image_volume},
+    types::{
+        Availability, ConditionKind, Node, NodeState, Service, TaskState, Volume, VolumeData,
+        VolumePolicy,
+    },
+    volumes::{copies_warning, image_volume, mounted},
 };
 
 use super::{super::volumes::promotion, GRACE};
@@ -100,10 +103,14 @@ fn of_home(store: &Store, volume: &Volume) -> Option<Problem> {
     let state = store.node(&volume.node).map(|node| node.status.state);
     let summary = if volume.is_lost() {
         format!("its home {home} has left the swarm")
+    } else if volume.is_outdated {
+        format!("{home} has an older state of its data")
     } else if volume.data == VolumeData::Missing {
         format!("its data is missing on {home}")
     } else if state == Some(NodeState::Down) {
         format!("its home {home} is down")
+    } else if let Some(problem) = of_deletion(store, volume) {
+        return Some(problem);
     } else {
         let (cause, summary) = (copies_warning(store, volume)?, "its copy may lack data");
         let problem = Problem::new(ProblemKind::VolumeCopies, subject, summary).because(cause);
@@ -127,10 +134,33 @@ fn of_home(store: &Store, volume: &Volume) -> Option<Problem> {
     }
 }
 
+/// A task that runs on with a directory that was deleted. Its next one would have made the volume anew.
+fn of_deletion(store: &Store, volume: &Volume) -> Option<Problem> {
+    let name = volume.name.as_str();
+    if volume.data != VolumeData::Expected || volume.lost_on.is_empty() {
+        return None;
+    }
+    let task = store.tasks_of_node(&volume.node).find(|task| {
+        task.is_wanted()
+            && task.status.state == TaskState::Running
+            && mounted(task).iter().any(|mount| mount.name == name)
+    })?;
+
+    let summary = format!("its data is missing on {}", volume.hostname);
+    let cause = format!("{} runs with the deleted directory", task.name());
+    let remedy = format!(
+        "swarm-manager service update --force {}   # begins without the data",
+        task.service_annotations.name
+    );
+    let problem = Problem::new(ProblemKind::Volume, ["volume", name, name], summary);
+    Some(problem.because(cause).then(remedy).severe())
+}
+
 /// The command that lets the tasks of a volume run without its home and without a standby copy. It
 /// takes the data of the last backup, or else what a move has left, or else begins without data.
 fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
-    if !volume.waits_for_home() || volume.awaits_restore || volume.data == VolumeData::Expected {
+    let needs_choice = volume.waits_for_home() || volume.is_outdated;
+    if !needs_choice || volume.awaits_restore || volume.data == VolumeData::Expected {
         return None;
     }
     let name = &volume.name;
@@ -138,6 +168,16 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
     if volume.snapshot().is_some() && settings(store).is_some() {
         return Some(format!(
             "swarm-manager volume restore --force {name}   # {condition}"
+        ));
+    }
+
+    let home = store.node(&volume.node);
+    if let Some(home) =
+        home.filter(|home| volume.is_outdated && home.status.state != NodeState::Down)
+    {
+        let home = node_argument(store, home);
+        return Some(format!(
+            "swarm-manager volume adopt {name} {home}   # to go on with the older data"
         ));
     }
 
@@ -163,5 +203,19 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
     let node = node_argument(store, nodes.find(fits)?);
     Some(format!(
         "swarm-manager volume adopt --empty {name} {node}   # {condition}"
+    ))
+}
+
+/// Gives the problem of a task that waits for an earlier writer the command that ends the wait.
+pub(super) fn with_end_of_writer(store: &Store, problem: Problem) -> Problem {
+    let task = store.task(&problem.task);
+    let wait = task.and_then(|task| task.status.condition(ConditionKind::WriterMayRun));
+    let Some(node) = wait.and_then(|wait| store.node(&wait.subject.parse().ok()?)) else {
+        return problem;
+    };
+
+    let node = node_argument(store, node);
+    problem.then(format!(
+        "swarm-manager node update --availability drain {node}   # if that task has ended"
     ))
 }

@@ -1,0 +1,132 @@
+//! The anonymous volumes of known databases, such as an image's `VOLUME`. The slot keeps those of its
+//! first task, and they have homes like named ones. As in Docker, they end with their service.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+
+use swarm_model::{
+    id::{NodeId, ServiceId},
+    store::Draft,
+    types::{OldCopy, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy},
+    volumes::{MAX_TRACKED_REPLICAS, inherited_mounts, live_tasks, policy_of},
+};
+
+/// Stores the anonymous volumes that the service's tasks have reported, and gives them to the tasks
+/// that have no node yet.
+pub(super) fn pass_on_volumes(draft: &mut Draft<'_>, id: &ServiceId) {
+    let Some(stored) = draft.service(id).filter(|_| !draft.is_full()) else {
+        return;
+    };
+    let ServiceMode::Replicated { replicas } = stored.spec.mode else {
+        return;
+    };
+    let is_in_force = policy_of(draft, stored) >= VolumePolicy::Auto;
+    if stored.inherited_volumes.is_empty() && (!is_in_force || replicas > MAX_TRACKED_REPLICAS) {
+        return;
+    }
+
+    let reporters = reporters(draft, stored);
+    if stored.inherited_volumes.is_empty() && reporters.is_empty() {
+        return;
+    }
+    let mut service = stored.clone();
+    for task in reporters {
+        let reported = task.status.container.iter();
+        let slot = service.inherited_volumes.entry(task.slot).or_default();
+        slot.extend(reported.flat_map(|container| container.anonymous_volumes.clone()));
+    }
+    if !is_in_force {
+        service.inherited_volumes.clear();
+    }
+
+    let tasks = draft.tasks_of_service(id);
+    let tasks: Vec<Task> = tasks.filter_map(|task| heir(&service, task)).collect();
+    if service.inherited_volumes != stored.inherited_volumes {
+        draft.put_service(service);
+    }
+    for task in tasks {
+        if draft.may_touch(&task.id) {
+            draft.put_task(task);
+        }
+    }
+}
+
+/// The task of each slot that runs or has last run, if it has anonymous volumes of its own.
+fn reporters<'d>(draft: &'d Draft<'_>, service: &Service) -> Vec<&'d Task> {
+    let tasks = draft.tasks_of_service(&service.id);
+    let mut ran: Vec<&Task> = tasks.filter(|task| task.started.is_some()).collect();
+    ran.sort_by_key(|task| core::cmp::Reverse((task.is_wanted(), task.meta.age())));
+
+    let mut slots = BTreeSet::new();
+    ran.retain(|task| {
+        let container = task.status.container.as_ref();
+        slots.insert(task.slot)
+            && task.desired_state != TaskState::Remove
+            && container.is_some_and(|container| !container.anonymous_volumes.is_empty())
+    });
+    ran
+}
+
+/// The task with the inherited volumes that it should have, if it has others. A task on a node has
+/// its container, so it gets only the volumes that it has brought itself.
+fn heir(service: &Service, task: &Task) -> Option<Task> {
+    if task.status.state.is_terminal() {
+        return None;
+    }
+    let mut mounts = inherited_mounts(service, &task.spec.container, task.slot);
+    if task.status.state >= TaskState::Assigned {
+        let slot = service.inherited_volumes.get(&task.slot)?;
+        let own = &task.status.container.as_ref()?.anonymous_volumes;
+        let is_own = |target: &str| {
+            own.get(target)
+                .is_some_and(|name| slot.get(target) == Some(name))
+        };
+        mounts.retain(|mount| is_own(&mount.target) || task.inherited_volumes.contains(mount));
+    }
+    (mounts != task.inherited_volumes).then(|| Task {
+        inherited_volumes: mounts,
+        ..task.clone()
+    })
+}
+
+/// Has the nodes delete the inherited volumes of removed services, and then ends their records.
+pub(crate) fn discard_inherited(draft: &mut Draft<'_>) {
+    let due = draft.volumes().filter(|volume| {
+        if volume.is_discarded {
+            volume.old_copies.is_empty()
+        } else {
+            is_abandoned(draft, volume)
+        }
+    });
+    for volume in due.cloned().collect::<Vec<Volume>>() {
+        if draft.is_full() {
+            return;
+        }
+        if volume.is_discarded {
+            draft.remove_volume(&volume.name);
+            continue;
+        }
+
+        let holders = volume
+            .nodes_with_name()
+            .filter(|id| draft.node(id).is_some());
+        let holders: BTreeSet<NodeId> = holders.cloned().collect();
+        draft.put_volume(Volume {
+            is_discarded: true,
+            old_copies: holders.into_iter().map(OldCopy::replaced).collect(),
+            other_copies: Vec::new(),
+            standby: None,
+            ..volume
+        });
+    }
+}
+
+/// Whether the volume's service is gone with its tasks, and no other one names it.
+fn is_abandoned(draft: &Draft<'_>, volume: &Volume) -> bool {
+    let has_task = |node| live_tasks(draft, node, &volume.name).next().is_some();
+    !volume.owner.is_empty()
+        && draft.service(&volume.owner).is_none()
+        && volume.moving.is_none()
+        && !volume.policy().outlives_services()
+        && !volume.users.iter().any(|user| user.is_deployed)
+        && !volume.nodes_with_name().any(has_task)
+}
