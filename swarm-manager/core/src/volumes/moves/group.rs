@@ -20,7 +20,7 @@ use swarm_model::{
 };
 
 use super::Scheduler;
-use crate::volumes::homes::{hostname, immovable_data, raise_epoch};
+use crate::volumes::homes::{hostname, immovable_data, meets_constraints, raise_epoch};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
@@ -170,6 +170,10 @@ impl Group {
                 "{name} has other data of volume {volume}: choose a copy with `volume adopt {volume} NODE` first"
             ));
         }
+        let mut owners = (self.volumes.iter()).flat_map(|volume| slot_owners(draft, volume));
+        if owners.any(|service| !meets_constraints(&service.serving_spec().task, target)) {
+            return Err(format!("{name} does not meet the constraints"));
+        }
         let room = scheduler.room_for(draft, &self.tasks, target);
         room.map_err(|why| format!("{name} {why}"))
     }
@@ -253,6 +257,16 @@ impl Group {
         let home = draft.node(&self.home);
         home.is_some_and(|node| node.status.state != NodeState::Down)
     }
+}
+
+/// The services that have the volume for one of their slots. The group has no task of a slot that is
+/// scaled down or between two tasks, and its next one needs the data too.
+fn slot_owners<'d>(draft: &'d Draft<'_>, volume: &'d Volume) -> impl Iterator<Item = &'d Service> {
+    let residents = volume.residents();
+    let per_slot = residents.filter(|user| user.source.contains("{{") || !volume.owner.is_empty());
+    per_slot
+        .filter_map(|user| draft.service_by_name(&user.service))
+        .filter(|service| !service.spec.mode.is_job())
 }
 
 /// Whether a volume under `auto` goes without this task, which spreads as in Docker. A drain stops

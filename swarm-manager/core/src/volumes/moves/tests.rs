@@ -12,7 +12,7 @@ use crate::{
     fixtures::{id, service_spec},
     leader::Report,
     scheduler::Placements,
-    volumes::tests::{World, consenting, constrain, database, mount},
+    volumes::tests::{World, consenting, constrain, database, mount, scale},
 };
 
 const PHASES: [MovePhase; 4] = [
@@ -233,4 +233,23 @@ fn a_seal_that_a_rebuilt_swarm_does_not_know_blocks_until_a_copy_is_adopted() {
     assert!(swarm_agent_core::volumes::admit(&volume, &id("n2"), world.disk("n2")).is_err());
     world.adopt("n2", false).unwrap();
     assert_eq!(world.places(&db), ["n2"]);
+}
+
+#[test]
+fn the_volume_of_a_slot_without_a_task_goes_to_no_node_that_the_constraints_exclude() {
+    let mut world = World::new();
+    let mut spec = database("db", "move");
+    spec.task.container.mounts = [mount("data-{{.Task.Slot}}")].into();
+    spec.task.placement.constraints = ["node.hostname!=n3".into()].into();
+    scale(&mut spec, 2);
+    let db = world.create(spec);
+    world.update(&db, |spec| scale(spec, 1));
+
+    let cluster = &mut world.cluster;
+    let (store, now, rng) = (&cluster.store, cluster.now, &mut cluster.rng);
+    let refusal = control::change_volume(store, "data-2", &to("n3"), now, rng).unwrap_err();
+    assert_eq!(
+        refusal.message,
+        "cannot move volume data-2: n3 does not meet the constraints"
+    );
 }
