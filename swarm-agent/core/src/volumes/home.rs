@@ -468,7 +468,7 @@ fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
         let before = stamp(disk).cloned().unwrap_or_default();
         let marked = Stamp {
             id: VolumeId::default(),
-            is_kept: due.is_newer || (before.is_kept && volume.policy().outlives_services()),
+            is_kept: due.is_newer || (before.is_kept && volume.waits_for_home()),
             is_replaced: true,
             is_abandoned: false,
             ..before

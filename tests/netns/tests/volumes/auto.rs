@@ -1,5 +1,11 @@
 //! Volumes without a label: they move with their tasks, and small ones fail over.
 
+use std::process::Command;
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use swarm_testkit::netns;
 
 use super::*;
@@ -23,11 +29,6 @@ fn until_copied(swarm: &Swarm, host: usize, rows: &str) {
         Ok(())
     })
     .unwrap();
-}
-
-fn until_down(swarm: &Swarm, host: usize) {
-    let state = format!("node inspect --format={{{{.Status.State}}}} host{host}");
-    until_prints(swarm.manager(), &state, "down");
 }
 
 #[test]
@@ -67,7 +68,7 @@ fn a_small_volume_fails_over_with_its_data_and_later_writes_are_set_aside() {
     assert_eq!(rows_on(&swarm, 1), "12");
 
     assert_eq!(standby::rows_aside(&swarm, 2), ["123"]);
-    until_prints_problem(&swarm, "host2");
+    until_prints_problem(&swarm, "which host2 keeps in a volume");
 }
 
 #[test]
@@ -104,19 +105,47 @@ fn a_large_volume_waits_for_its_node_until_the_command_that_status_gives() {
     swarm.run(command).unwrap();
     swarm.lab.heal().unwrap();
     assert_eq!(rows_on(&swarm, 1), "");
-    assert_eq!(standby::rows_aside(&swarm, 2), ["1"]);
+
+    // The host's own data is still there to return to.
+    let former = swarm.lab.host(2);
+    let stamp = volumes_dir(&swarm, 2).join("data/home.json");
+    let is_marked = || {
+        fs::read_to_string(&stamp)
+            .unwrap()
+            .contains(r#""is_replaced":true"#)
+    };
+    wait::until_true("the mark", CONVERGE_TIMEOUT, is_marked).unwrap();
+    run(former, "container prune --force").unwrap();
+    run(former, "volume prune --all --force").unwrap();
+    swarm.run("volume adopt --force data host2").unwrap();
+    assert_eq!(rows_on(&swarm, 2), "1");
 }
 
-/// Waits until `status`, which then fails, prints a text.
-fn until_prints_problem(swarm: &Swarm, wanted: &str) {
-    wait::until(wanted, CONVERGE_TIMEOUT, || {
-        let output = swarm.manager().swarm_command().arg("status").output()?;
-        let printed = String::from_utf8(output.stdout)?;
-        ensure!(
-            printed.contains(wanted) && printed.contains("volume"),
-            "{printed}"
-        );
-        Ok(())
-    })
-    .unwrap();
+#[test]
+fn a_host_with_an_old_disk_image_gets_no_task_and_spoils_no_standby_copy() {
+    let mut swarm = with_default_heartbeats();
+    until_copied(&swarm, 1, "1");
+    let (volume, image) = (
+        volumes_dir(&swarm, 2).join("data"),
+        swarm.lab.directory().join("image"),
+    );
+    netns::run(Command::new("cp").arg("-a").arg(&volume).arg(&image)).unwrap();
+    swarm.run("service update --force --quiet db").unwrap();
+    fs::write(data_dir(&swarm, 2).join("rows"), "12").unwrap();
+    until_copied(&swarm, 1, "12");
+
+    let task = swarm.until_tasks(1).unwrap().remove(0);
+    swarm.lab.host_mut(2).kill_agent().unwrap();
+    kill(Pid::from_raw(task.pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
+    fs::remove_dir_all(&volume).unwrap();
+    fs::rename(&image, &volume).unwrap();
+    swarm.lab.host_mut(2).spawn_agent().unwrap();
+
+    until_prints_problem(&swarm, "host2 has an older state of its data");
+    until_prints(swarm.manager(), "service ps db", "Pending");
+    assert_eq!(swarm.tasks().unwrap(), []);
+    let command = "volume adopt data host1";
+    until_prints_problem(&swarm, command);
+    swarm.run(command).unwrap();
+    assert_eq!(rows_on(&swarm, 1), "12");
 }

@@ -3,9 +3,11 @@
 mod auto;
 mod frozen;
 mod homes;
+mod image_volumes;
 pub(crate) mod mock_plugin;
 mod moves;
 mod off_site;
+mod one_writer;
 mod plugins;
 pub(crate) mod postgres;
 mod rclone;
@@ -32,6 +34,22 @@ fn refusal(host: &Host, line: &str) -> String {
 fn until_prints(host: &Host, line: &str, wanted: &str) {
     wait::until(wanted, CONVERGE_TIMEOUT, || {
         let printed = run(host, line)?;
+        ensure!(printed.contains(wanted), "{printed}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+fn until_down(swarm: &Swarm, host: usize) {
+    let state = format!("node inspect --format={{{{.Status.State}}}} host{host}");
+    until_prints(swarm.manager(), &state, "down");
+}
+
+/// Waits until `status`, which then fails, prints a text.
+fn until_prints_problem(swarm: &Swarm, wanted: &str) {
+    wait::until(wanted, CONVERGE_TIMEOUT, || {
+        let output = swarm.manager().swarm_command().arg("status").output()?;
+        let printed = String::from_utf8(output.stdout)?;
         ensure!(printed.contains(wanted), "{printed}");
         Ok(())
     })
