@@ -44,9 +44,14 @@ impl Task {
     /// Kills the container, and waits until the manager knows.
     pub(super) fn crash(&self, lab: &Lab) -> anyhow::Result<()> {
         self.post(lab, &format!("/containers/{}/kill", self.container), "")?;
-        wait::until("the task to fail", CONVERGE_TIMEOUT, || {
+        self.until_state(lab, "failed")
+    }
+
+    /// Waits until the manager shows the task in a state.
+    pub(super) fn until_state(&self, lab: &Lab, state: &str) -> anyhow::Result<()> {
+        wait::until(state, CONVERGE_TIMEOUT, || {
             let task = api::get(lab.host(1), &format!("/tasks/{}", self.id))?;
-            ensure!(task["Status"]["State"] == "failed", "{task}");
+            ensure!(task["Status"]["State"] == state, "{task}");
             Ok(())
         })
     }

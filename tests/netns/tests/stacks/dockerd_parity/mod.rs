@@ -13,7 +13,7 @@ use swarm_tests_netns::Swarm;
 
 use self::{
     side::Side,
-    table::{Difference, ROWS, Row},
+    table::{Difference, NODE_ROWS, ROWS, Row, Step},
 };
 
 /// Takes one step on both sides. Returns whether the row's intended difference has shown.
@@ -33,6 +33,15 @@ fn compare_step(
             seen.get(task).is_some_and(|it| it.files.contains(file))
                 || !row.difference.is_some_and(|it| it.excuses(task, file))
         });
+    }
+    // A new stack inherits nothing.
+    let inherits = row
+        .difference
+        .filter(|_| !matches!(row.steps[number], Step::Recreate(_)));
+    for (task, view) in &mut expected {
+        let own = seen.get(task).into_iter().flat_map(|view| &view.files);
+        let added = own.filter(|file| inherits.is_some_and(|it| it.adds(task, file)));
+        view.files.extend(added.cloned());
     }
     let hosts: Vec<_> = ours
         .tasks
@@ -59,17 +68,35 @@ fn compare(row: &Row, docker: &Lab, ours: &Lab) -> anyhow::Result<()> {
         "no step shows {:?}",
         row.difference
     );
-    Ok(())
+    docker.remove()?;
+    ours.remove()
+}
+
+/// Runs `work` with the lab of one Docker host, and with that of three of ours.
+fn with_both(work: impl FnOnce(&Lab, &Lab)) {
+    let docker = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    let _daemons = Dockerd::swarm(&docker, Path::new("dockerd-new")).unwrap();
+    let swarm = Swarm::up(3).unwrap();
+    side::push_images(&docker).unwrap();
+    side::push_images(&swarm.lab).unwrap();
+    work(&docker, &swarm.lab);
+}
+
+#[test]
+fn after_a_drain_or_a_pause_tasks_have_the_files_that_they_have_on_one_docker_host() {
+    with_both(|docker, ours| {
+        for row in NODE_ROWS {
+            compare(row, docker, ours).context(row.stack).unwrap();
+        }
+    });
 }
 
 #[test]
 fn stacks_on_three_hosts_have_the_tasks_and_files_that_they_have_on_one_docker_host() {
-    let docker = &Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
-    let _daemons = Dockerd::swarm(docker, Path::new("dockerd-new")).unwrap();
-    let swarm = Swarm::up(3).unwrap();
-    let ours = &swarm.lab;
-    side::push_images(docker).unwrap();
-    side::push_images(ours).unwrap();
+    with_both(compare_all_at_once);
+}
+
+fn compare_all_at_once(docker: &Lab, ours: &Lab) {
     let failures: Vec<_> = thread::scope(|scope| {
         let start = |row| scope.spawn(move || compare(row, docker, ours).context(row.stack));
         let threads: Vec<_> = ROWS.iter().map(start).collect();

@@ -47,6 +47,7 @@ pub(super) fn push_images(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.directory().join("app");
     busybox(&root)?;
     write_script(&root, "bin/serve", SERVE)?;
+    write_script(&root, "bin/postgres", SERVE)?;
     write_script(&root, "bin/serve-alone", SERVE_ALONE)?;
     write_script(&root, "bin/once", ONCE)?;
     for tag in ["1", "2"] {
@@ -100,22 +101,72 @@ impl<'l> Side<'l> {
                 run(self.command(&line).env("IMAGE", image)).map(drop)
             }
             Step::Recreate(tag) => {
-                execute(format!("stack rm {stack}"))?;
-                // Docker cannot deploy a stack while its old network is being removed.
-                wait::until("the removal", TIMEOUT, || {
-                    let left = settled::list(self.lab.host(1), "/networks", stack)?;
-                    ensure!(left.is_empty(), "{left:?}");
-                    Ok(())
-                })?;
+                self.remove()?;
                 self.take(Step::Deploy(tag))
             }
-            Step::Crash(name) => {
-                let task = self.tasks.iter().find(|task| task.name == name);
-                task.context("no such task")?.crash(self.lab)
-            }
+            Step::Crash(name) => self.task(name)?.crash(self.lab),
+            Step::CrashPaused(name) => self.with_node_set(name, "pause", |task| {
+                task.crash(self.lab)?;
+                self.until_scheduled()
+            }),
+            Step::Drain(name) => self.with_node_set(name, "drain", |task| {
+                task.until_state(self.lab, "shutdown")?;
+                self.until_scheduled()
+            }),
             Step::Update(name) => execute(format!("service update -d --force {stack}_{name}")),
             Step::Scale(name, count) => execute(format!("service scale -d {stack}_{name}={count}")),
         }
+    }
+
+    pub(super) fn remove(&self) -> anyhow::Result<()> {
+        run(&mut self.command(&format!("stack rm {}", self.stack)))?;
+        // Docker cannot deploy a stack while its old network is being removed.
+        wait::until("the removal", TIMEOUT, || {
+            let left = settled::list(self.lab.host(1), "/networks", self.stack)?;
+            ensure!(left.is_empty(), "{left:?}");
+            Ok(())
+        })
+    }
+
+    fn task(&self, name: &str) -> anyhow::Result<&Task> {
+        let task = self.tasks.iter().find(|task| task.name == name);
+        task.context("no such task")
+    }
+
+    /// Gives a task's node an availability for the time of `work`.
+    fn with_node_set(
+        &self,
+        name: &str,
+        availability: &str,
+        work: impl FnOnce(&Task) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let task = self.task(name)?;
+        let set = |availability| {
+            let line = format!(
+                "node update --availability {availability} {}",
+                task.hostname
+            );
+            run(&mut self.command(&line)).map(drop)
+        };
+        set(availability)?;
+        work(task)?;
+        set("active")
+    }
+
+    /// Waits until every task has a node, or the scheduler has found none for it.
+    fn until_scheduled(&self) -> anyhow::Result<()> {
+        wait::until("the scheduler", TIMEOUT, || {
+            for task in settled::list(self.lab.host(1), "/tasks", self.stack)? {
+                let error = task["Status"]["Err"].as_str().unwrap_or_default();
+                let is_wanted = task["DesiredState"] != "shutdown";
+                let has_ended = task["Status"]["State"] == "failed";
+                let is_decided = task["NodeID"].as_str().is_some_and(|id| !id.is_empty())
+                    || error.starts_with("no suitable node")
+                    || error.ends_with("is drained");
+                ensure!(!is_wanted || (is_decided && !has_ended), "{task}");
+            }
+            Ok(())
+        })
     }
 
     /// Waits for the stack to converge. Each task that can then writes the file `TASK@STEP`, so

@@ -1,6 +1,6 @@
 //! The stacks, their steps, and the intended differences from one Docker host.
 
-use self::Step::{Crash, Deploy, Recreate, Scale, Update};
+use self::Step::{Crash, CrashPaused, Deploy, Drain, Recreate, Scale, Update};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
@@ -10,6 +10,10 @@ pub(super) enum Step {
     Recreate(u8),
     /// Kills a task's container.
     Crash(&'static str),
+    /// The same while its node is paused. That ends when the scheduler has seen the next task.
+    CrashPaused(&'static str),
+    /// Drains a task's node until the task has ended.
+    Drain(&'static str),
     /// `service update --force`.
     Update(&'static str),
     Scale(&'static str, u8),
@@ -22,6 +26,8 @@ pub(super) enum Difference {
     /// This task need not have any files.
     ReadOnlyReplica(&'static str),
     StopFirst,
+    /// A task may have the files of its predecessors.
+    InheritedVolume,
 }
 
 impl Difference {
@@ -40,6 +46,9 @@ impl Difference {
                 "A service that writes to a volume is updated stop-first, even if it asks for \
                  `start-first`."
             }
+            Self::InheritedVolume => {
+                "The next task of a known database inherits its anonymous volumes."
+            }
         }
     }
 
@@ -51,7 +60,14 @@ impl Difference {
             }),
             Self::ReadOnlyReplica(reader) => task == reader,
             Self::StopFirst => file == "overlapped",
+            Self::InheritedVolume => false,
         }
+    }
+
+    /// Whether a task may have a file that it lacks on Docker.
+    pub(super) fn adds(self, task: &str, file: &str) -> bool {
+        let author = file.split_once('@').map(|(author, _)| author);
+        matches!(self, Self::InheritedVolume) && author == Some(task)
     }
 }
 
@@ -109,5 +125,51 @@ pub(super) const ROWS: &[Row] = &[
         stack: "slot-volumes",
         steps: &[Deploy(1), Crash("db.2"), Deploy(2), Scale("db", 0), Scale("db", 3), Recreate(2)],
         difference: None,
+    },
+    Row {
+        stack: "anonymous",
+        steps: &[Deploy(1), Crash("app.1"), Update("app"), Deploy(2), Recreate(2)],
+        difference: None,
+    },
+    Row {
+        stack: "anonymous-database",
+        steps: &[Deploy(1), Crash("db.1"), Update("db"), Deploy(2), Recreate(2)],
+        difference: Some(Difference::InheritedVolume),
+    },
+    Row {
+        stack: "global",
+        steps: &[Deploy(1), Crash("agent.0"), Update("agent"), Deploy(2), Recreate(2)],
+        difference: None,
+    },
+];
+
+/// The rows whose steps change a node, and so concern every stack on it. On one Docker host, a task
+/// returns to its files when the node is active again.
+#[rustfmt::skip]
+pub(super) const NODE_ROWS: &[Row] = &[
+    Row {
+        stack: "one-shot",
+        steps: &[Deploy(1), Drain("db.1"), Deploy(2), CrashPaused("db.1"), Drain("db.1"), Recreate(2)],
+        difference: None,
+    },
+    Row {
+        stack: "nginx-php",
+        steps: &[Deploy(1), Drain("php.1"), CrashPaused("nginx.1")],
+        difference: None,
+    },
+    Row {
+        stack: "pinned",
+        steps: &[Deploy(1), Drain("db.1"), CrashPaused("db.1")],
+        difference: None,
+    },
+    Row {
+        stack: "global",
+        steps: &[Deploy(1), Drain("agent.0")],
+        difference: None,
+    },
+    Row {
+        stack: "anonymous-database",
+        steps: &[Deploy(1), Drain("db.1"), CrashPaused("db.1")],
+        difference: Some(Difference::InheritedVolume),
     },
 ];

@@ -1,0 +1,6 @@
+# A database has no named volume.
+services:
+  db:
+    image: ${IMAGE}
+    command: postgres
+    volumes: ["/data"]
