@@ -264,9 +264,9 @@ async fn volumes_keep_data_and_start_with_the_images() {
         ("from the image\n", "from the image\nmore\n")
     );
     let volumes = executor.volumes().await.unwrap();
-    assert_eq!(volumes.len(), 1, "only the named one");
+    assert_eq!(volumes.len(), 3, "the anonymous ones are listed too");
     assert_eq!(
-        read(volumes[0].mountpoint.join("sub/seed")),
+        read(volumes[2].mountpoint.join("sub/seed")),
         "from the image\nmore\nmore\n"
     );
 }

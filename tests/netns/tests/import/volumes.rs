@@ -135,7 +135,9 @@ fn anonymous_volumes_and_those_of_waiting_slots_are_imported() {
     );
     both.ours("import docker --all");
     let volumes = both.ours("volume ls --quiet");
-    let [saved, "db1", "db2"] = volumes.lines().collect::<Vec<_>>()[..] else {
+    // The new task has anonymous volumes of its own.
+    let named: Vec<&str> = volumes.lines().filter(|name| name.len() < 64).collect();
+    let [saved, "db1", "db2"] = named[..] else {
         panic!("{volumes}");
     };
     assert!(saved.starts_with("cache-data-"), "{saved}");

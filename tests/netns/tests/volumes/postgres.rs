@@ -8,6 +8,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
+    time::{Duration, Instant},
 };
 
 use nix::{
@@ -38,6 +39,8 @@ volumes:
   data:
 ";
 const VOLUME: &str = "shop_data";
+/// Twice the time after which the policy `none` starts a database empty.
+const OUTAGE: Duration = Duration::from_mins(10);
 /// Makes the first pass long enough for a kill to fall into it.
 const BALLAST_BYTES: usize = 48 << 20;
 
@@ -321,6 +324,28 @@ fn without_a_label_every_row_outlasts_an_outage_a_prune_and_a_start_first_update
 }
 
 #[test]
+fn without_a_label_every_row_outlasts_a_host_that_is_gone_for_ten_minutes() {
+    let (swarm, mut writer) = unlabelled_shop();
+    writer.check("the start");
+    writer.stop();
+    swarm.lab.set_connected(2, false).unwrap();
+    let pid = swarm.until_tasks(1).unwrap()[0].pid;
+    kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
+
+    let lost_at = Instant::now();
+    let has_waited = || {
+        let has_volume = volumes_dir(&swarm, 1).join(VOLUME).exists();
+        assert!(!has_volume, "a task has started empty on host1");
+        lost_at.elapsed() >= OUTAGE
+    };
+    wait::until_true("the outage", OUTAGE + CONVERGE_TIMEOUT, has_waited).unwrap();
+
+    swarm.lab.set_connected(2, true).unwrap();
+    until_prints(swarm.manager(), "service ls --format={{.Replicas}}", "1/1");
+    writer.assert_no_row_is_lost("ten minutes");
+}
+
+#[test]
 fn every_row_outlasts_a_drain_when_the_image_declares_a_volume_below_the_mount() {
     let (swarm, writer) = shop_of(2, 1, |swarm| {
         let (host, image) = (
@@ -350,20 +375,10 @@ fn every_row_outlasts_a_drain_when_the_image_declares_a_volume_below_the_mount()
         host.docker(&["push", &image]).unwrap();
         STACK.replace("image: postgres", &format!("image: {image}"))
     });
-    let manager = swarm.manager();
-    let refused = refusal(manager, &format!("volume move {VOLUME} host1"));
-    assert!(
-        refused.contains("VOLUME /var/lib/postgresql/data"),
-        "{refused}"
-    );
+    writer.check("the start");
     swarm.run("node update --availability=drain host2").unwrap();
-    until_prints(
-        manager,
-        "service ps --no-trunc shop_db",
-        "VOLUME /var/lib/postgresql/data",
-    );
+    until_home(&swarm, VOLUME, 1, "ready");
     writer.check("a drain");
-    until_home(&swarm, VOLUME, 2, "ready");
 }
 
 /// Kills the host's agent, manager and containers, and starts the agent again.
