@@ -32,7 +32,7 @@ use crate::{
     },
     services::{
         backup, conntrack, convergence, dry_run, import, lookup, lost_host, no_loss, plan,
-        secret_env, update_gap, volume_baseline, volume_move, wake,
+        secret_env, small_volumes, update_gap, volume_baseline, volume_move, wake,
     },
 };
 
@@ -122,6 +122,8 @@ enum Name {
     Volume,
     /// The move of an ingress address, and the freeze and promotion of a standby copy
     LostHost,
+    /// The failover of a proxy with its files, and the cost of watching 100 small volumes
+    SmallVolumes,
     /// The gap of a stop-first update, with a slow pull and without
     UpdateGap,
     /// The plan of a stack of 100 services, beside its deployment
@@ -218,6 +220,10 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             &import::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::LostHost => report("lost-host", &lost_host::measure(agent, manager, rounds)?),
+        Name::SmallVolumes => report(
+            "small-volumes",
+            &small_volumes::measure(agent, manager, rounds)?,
+        ),
         Name::UpdateGap => report("update-gap", &update_gap::measure(agent, manager, rounds)?),
         Name::Backup => report("backup", &backup::measure(agent, manager, rounds)?),
         Name::DryRun => report("dry-run", &dry_run::measure(agent, manager, rounds)?),

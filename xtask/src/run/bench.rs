@@ -32,7 +32,7 @@ const MEASURING: [&str; 9] = [
 pub(crate) struct Options {
     /// Which benchmark: datapath (the next eight), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
     /// bans, encrypted, loading, probes, failover, raft, control, no-loss, import, volume, lost-host, conntrack,
-    /// flows, update-gap, dry-run, secret-env, lookup, wake, backup, scale, cron, page; or chart, which draws docs/performance.svg
+    /// flows, small-volumes, update-gap, dry-run, secret-env, lookup, wake, backup, scale, cron, page; or chart, which draws docs/performance.svg
     name: String,
     /// The files of earlier runs with --json (chart)
     #[arg(value_name = "FILE", required_if_eq("name", "chart"), conflicts_with_all = MEASURING)]

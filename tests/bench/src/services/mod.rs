@@ -12,6 +12,7 @@ pub(crate) mod lost_host;
 pub(crate) mod no_loss;
 pub(crate) mod plan;
 pub(crate) mod secret_env;
+pub(crate) mod small_volumes;
 pub(crate) mod update_gap;
 pub(crate) mod volume_baseline;
 pub(crate) mod volume_move;
