@@ -23,7 +23,8 @@ use crate::{Error, task_volumes};
 impl VolumeMounts {
     pub(crate) async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
         let _keeping = self.containers.lock(id).await;
-        self.recover_misplaced_data(id, &self.containers.record(id).await?.setup.spec)?;
+        let spec = self.containers.record(id).await?.setup.spec;
+        self.recover_misplaced_data(id, &spec)?;
         self.plugin_volumes.keep(id)?;
         let labels = [(ANONYMOUS_VOLUME_LABEL.to_owned(), String::new())].into();
         let all = fs::read_dir(self.containers.directory(id).anonymous_volumes());
@@ -33,7 +34,11 @@ impl VolumeMounts {
                 self.keep_directory(id, &entry.path(), &name, &labels)?;
             }
         }
-        write_file(&self.containers.directory(id).keeps_volumes(), b"")
+
+        if task_volumes::named(id, &spec).next().is_some() {
+            write_file(&self.containers.directory(id).keeps_volumes(), b"")?;
+        }
+        Ok(())
     }
 
     /// Removes the anonymous volumes of a task whose container is gone.
