@@ -52,16 +52,21 @@ pub(super) fn pass_on_volumes(draft: &mut Draft<'_>, id: &ServiceId) {
 
 /// The task of each slot that runs or has last run, if it has anonymous volumes of its own.
 fn reporters<'d>(draft: &'d Draft<'_>, service: &Service) -> Vec<&'d Task> {
+    let has_own = |task: &Task| {
+        let container = task.status.container.as_ref();
+        container.is_some_and(|container| !container.anonymous_volumes.is_empty())
+    };
+    if !draft.tasks_of_service(&service.id).any(has_own) {
+        return Vec::new();
+    }
+
     let tasks = draft.tasks_of_service(&service.id);
     let mut ran: Vec<&Task> = tasks.filter(|task| task.started.is_some()).collect();
     ran.sort_by_key(|task| core::cmp::Reverse((task.is_wanted(), task.meta.age())));
 
     let mut slots = BTreeSet::new();
     ran.retain(|task| {
-        let container = task.status.container.as_ref();
-        slots.insert(task.slot)
-            && task.desired_state != TaskState::Remove
-            && container.is_some_and(|container| !container.anonymous_volumes.is_empty())
+        slots.insert(task.slot) && task.desired_state != TaskState::Remove && has_own(task)
     });
     ran
 }

@@ -70,7 +70,9 @@ pub(super) fn preferred_node<'d>(draft: &'d Draft<'_>, task: &Task) -> Option<(S
 pub(super) fn left_behind(draft: &Draft<'_>, task: &Task) -> Option<Condition> {
     let (data, node) = preferred_node(draft, task)?;
     let host = hostname(draft, &node.id);
-    let text = format!("started without the data of {data}, which is on {host}");
+    let text = format!(
+        "started without the data of {data}, which is on {host}: `service update --force` accepts that"
+    );
     (node.id != task.node && is_single(draft, task))
         .then(|| Condition::new(ConditionKind::WithoutData, text))
 }

@@ -491,7 +491,7 @@ fn a_bind_mount_that_was_left_behind_is_named_unless_it_is_on_a_network_file_sys
         (
             false,
             "n2",
-            "started without the data of the bind mount at /4, which is on n2",
+            "started without the data of the bind mount at /4, which is on n2: `service update --force` accepts that",
         ),
         (true, "n1", ""),
     ] {
