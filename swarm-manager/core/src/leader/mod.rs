@@ -18,6 +18,7 @@ mod duplicates;
 mod reports;
 mod retired_files;
 mod session;
+mod task_status;
 mod waiting;
 
 use alloc::{

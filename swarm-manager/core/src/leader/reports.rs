@@ -18,6 +18,7 @@ use swarm_model::{
 
 use super::{
     Leader, Left, Machine, Opening, SessionId, attach, claims, duplicates, report_limits, session,
+    task_status,
 };
 use crate::{scheduler, volumes};
 
@@ -195,7 +196,7 @@ impl Leader {
             }
             Report::Tasks(statuses) => {
                 for (id, status) in statuses {
-                    session::take_status(draft, node, id, status.clone());
+                    task_status::take_status(draft, node, id, status.clone());
                     scheduler::excuse_failed_start(draft, &self.placements, id);
                 }
             }
