@@ -114,6 +114,7 @@ const KEPT: [(&str, &[&str]); 12] = [
             "checked",
             "count",
             "oldest",
+            "successor",
         ],
     ),
     ("Volume", &["restored_at", "awaits_restore"]),

@@ -36,6 +36,10 @@ pub(crate) enum ResticError {
     WrongPassword(String),
     #[error("repository {0} is locked: {1}")]
     Locked(String, String),
+    #[error(
+        "the swarm that made the backup still writes to this store, last at {0}: give this one another path, or take the store over with `backup run --force` once that swarm is gone for good"
+    )]
+    Rival(String),
     #[error("the store has not replied for {0} s{1}")]
     Stalled(u64, String),
     #[error("restic {0} has failed: {1}")]
@@ -54,6 +58,8 @@ impl ResticError {
     pub(crate) const fn fault(&self) -> BackupFault {
         if matches!(self, Self::NoRepository(_) | Self::WrongPassword(_)) {
             BackupFault::NoAccess
+        } else if matches!(self, Self::Rival(_)) {
+            BackupFault::Rival
         } else {
             BackupFault::Other
         }

@@ -67,6 +67,8 @@ pub(crate) struct Restic {
     cache: PathBuf,
     temporary: Staging,
     pub(crate) store: BackupStore,
+    /// The swarm's incarnation. A host that is in no swarm has none, and sees all snapshots.
+    pub(super) incarnation: Option<u64>,
     pub(crate) monitor: Monitor,
 }
 
@@ -111,6 +113,7 @@ impl Restic {
     pub(crate) fn new(
         options: &Options,
         store: BackupStore,
+        incarnation: Option<u64>,
         monitor: Monitor,
     ) -> anyhow::Result<Self> {
         version(&options.restic_path).map_err(|error| anyhow!("{:#}: {ADVICE}", anyhow!(error)))?;
@@ -123,6 +126,7 @@ impl Restic {
             cache: options.state_dir.join("restic-cache"),
             temporary: options.volume_disk().temporary()?,
             store,
+            incarnation,
             monitor,
         })
     }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, ffi::OsStr, path::Path, time::Duration};
 
 use anyhow::Context as _;
 use serde::Deserialize;
+use swarm_agent_core::volumes::backups::{Origin, origin};
 use swarm_agent_executor::VolumeDisk;
 use swarm_api::json::rfc3339;
 use swarm_model::{
@@ -26,6 +27,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The tag of a snapshot whose upload could not read every file.
 const PARTIAL: &str = "partial";
+/// The tag with the incarnation of the swarm that has made a snapshot.
+const INCARNATION: &str = "incarnation";
 
 /// A repository with a password.
 #[derive(Debug)]
@@ -39,10 +42,14 @@ pub(crate) struct Opened<'r> {
 /// The snapshots in a repository.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
-    /// Our snapshots, the oldest first.
+    /// The snapshots of this incarnation and those that it has inherited, the oldest first.
     pub(crate) snapshots: Vec<Snapshot>,
-    /// The swarm that has made the latest of them.
+    /// The swarm that has made the latest snapshot, in any incarnation.
     pub(crate) owner: Option<String>,
+    /// The time of the latest snapshot of an [`Origin::Rival`].
+    pub(crate) rival: Option<Timestamp>,
+    /// The time of the latest snapshot of an [`Origin::Successor`].
+    pub(crate) successor: Option<Timestamp>,
     /// The snapshot files that are damaged or could not be fetched, as paths below the store.
     pub(crate) unreadable: Vec<String>,
 }
@@ -193,6 +200,13 @@ impl<'r> Opened<'r> {
             unreadable.extend(ids.iter().map(path));
         }
 
+        Ok(Listing {
+            unreadable,
+            ..self.sort_by_origin(listed)
+        })
+    }
+
+    fn sort_by_origin(&self, mut listed: Vec<Listed>) -> Listing {
         // Tagging replaces a snapshot. An append-only store keeps the untagged one as well.
         let tagged = listed.iter().filter(|entry| entry.is_partial());
         let partial_uploads: BTreeSet<_> = tagged.map(Listed::upload).collect();
@@ -202,18 +216,23 @@ impl<'r> Opened<'r> {
             Repository::State | Repository::Images => "",
         };
         listed.sort_by_key(|entry| entry.number("run"));
-        let mut listing = Listing {
-            unreadable,
-            ..Listing::default()
-        };
+        let mut listing = Listing::default();
         for entry in &listed {
             let is_partial = partial_uploads.contains(&entry.upload());
-            if let Some(snapshot) = entry.to_snapshot(volume, is_partial) {
-                listing.snapshots.push(snapshot);
-                listing.owner = Some(entry.tags("swarm").next().unwrap_or_default().to_owned());
+            let Some(snapshot) = entry.to_snapshot(volume, is_partial) else {
+                continue;
+            };
+            listing.owner = Some(entry.tags("swarm").next().unwrap_or_default().to_owned());
+
+            let tagged = entry.number(INCARNATION);
+            let judge = |own| origin(own, &self.repository, tagged, snapshot.run);
+            match self.restic.incarnation.map_or(Origin::Own, judge) {
+                Origin::Own => listing.snapshots.push(snapshot),
+                Origin::Rival => listing.rival = Some(snapshot.time),
+                Origin::Successor => listing.successor = Some(snapshot.time),
             }
         }
-        Ok(listing)
+        listing
     }
 
     /// The snapshots that restic can load, and whether it has printed an error.
@@ -247,6 +266,7 @@ impl<'r> Opened<'r> {
             ("space", snapshot.space),
             ("bytes", snapshot.bytes),
             ("files", snapshot.files),
+            (INCARNATION, self.restic.incarnation.unwrap_or_default()),
         ];
         let mut tags = Vec::from(numbers.map(|(name, number)| format!("{name}={number}")));
         tags.extend(snapshot.group.iter().map(|it| format!("group={it}")));

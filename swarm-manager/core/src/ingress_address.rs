@@ -31,16 +31,19 @@ pub(crate) fn drive(draft: &mut Draft<'_>) {
             address,
             ..stored.cloned().unwrap_or_default()
         };
+        // A held swarm names no node of its own. A former one that rejoins keeps what it has.
+        if cluster.recovery().is_some() {
+            return stored.cloned();
+        }
         if is_forged_epoch(record.epoch) {
             record.epoch = epoch_at(draft.now());
         }
-        next(draft, record, &constraints)
+        Some(next(draft, record, &constraints))
     };
     let holders: Vec<_> = addresses(labels)
         .into_iter()
         .flatten()
-        .filter(|_| cluster.recovery().is_none())
-        .map(follow)
+        .filter_map(follow)
         .collect();
     if holders != cluster.holders {
         let cluster = cluster.clone();

@@ -22,6 +22,8 @@ pub const CHECK_PARTS: u32 = 30;
 pub struct BackupCall {
     pub job: BackupJob,
     pub store: BackupStore,
+    /// See [`crate::types::Backups::incarnation`].
+    pub incarnation: u64,
     /// The derived keys of [`BackupJob::keyed_volumes`].
     pub keys: BTreeMap<String, String>,
     /// The nodes that may have the image of [`BackupJob::SaveImage`], the likely ones first.
@@ -38,8 +40,8 @@ impl fmt::Debug for BackupCall {
 /// The work of one call. Only [`Self::Save`] and [`Self::Fetch`] go to other agents than the leader's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupJob {
-    /// Create or open the repository of the state, and refuse that of another swarm. With its run,
-    /// the job of a new secret differs from one that still tries the old keys.
+    /// Create or open the repository of the state, and refuse that of another swarm or of a
+    /// rival. With its run, the job of a new secret differs from one that still tries the old keys.
     Open { run: u64, swarm: ClusterId },
     /// Create the repositories of volumes, and add their derived keys.
     Prepare { volumes: Vec<String> },
@@ -143,6 +145,8 @@ pub struct Pruned {
     pub count: u64,
     /// The time of the oldest of them.
     pub oldest: Timestamp,
+    /// The time of the latest snapshot that a later incarnation has made.
+    pub successor: Option<Timestamp>,
 }
 
 /// The state of a job that runs. It is sent every second.

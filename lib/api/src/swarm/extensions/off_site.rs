@@ -56,7 +56,8 @@ pub struct Backups {
     pub uncovered: Vec<Uncovered>,
     pub jobs: Vec<Job>,
     pub restores: Vec<Restore>,
-    /// `held` after `restore --from`, `resumed` until `restore --finish`, and otherwise empty.
+    /// `held` after `restore --from`, `resumed` until the hold of any restore ends, and otherwise
+    /// empty.
     pub recovery: String,
     /// Whether a recovery has images or volumes to fetch that it can fetch now.
     pub fetching: bool,

@@ -45,8 +45,11 @@ pub struct Backups {
     pub images: Vec<SavedImage>,
     /// The restores of volumes that are under way, or have ended lately.
     pub restores: Vec<VolumeRestore>,
-    /// Present from `restore --from` until `restore --finish`.
+    /// Present from a restore of the state until a former node rejoins, or `restore --finish`.
     pub recovery: Option<Recovery>,
+    /// Tells apart the swarms that restores have made of one. It is 0 before the first restore, and
+    /// then the time of the last one, on the scale of the runs' numbers.
+    pub incarnation: u64,
 }
 
 /// One attempt to save the swarm. A round is a scheduled or requested run with its retries, which
@@ -69,6 +72,8 @@ pub struct BackupRun {
     pub failures: u32,
     /// The end of the last run.
     pub ended: Timestamp,
+    /// Whether the error is [`BackupFault::Rival`].
+    pub has_rival: bool,
 }
 
 /// The phases of a run, in order.
@@ -156,6 +161,9 @@ pub struct Archive {
     pub count: u64,
     /// The time of the oldest of them.
     pub oldest: Timestamp,
+    /// The time of the latest snapshot that a later incarnation has made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub successor: Option<Timestamp>,
 }
 
 /// A snapshot in a repository.
@@ -191,6 +199,8 @@ pub enum BackupFault {
     Skipped,
     /// The repository is missing, or refuses the key.
     NoAccess,
+    /// An earlier incarnation has written to the store since the restore.
+    Rival,
 }
 
 /// An image of a service that no registry has.
@@ -209,13 +219,15 @@ pub struct SavedImage {
     pub is_awaited: bool,
 }
 
-/// The state of a swarm that was restored from an off-site backup. Cron jobs and the ingress
-/// addresses are off while it lasts.
+/// The state of a restored swarm that may be a rehearsal. Cron jobs and the ingress addresses are
+/// off while it lasts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Recovery {
     /// Whether volumes are fetched, and tasks may start.
     pub is_resumed: bool,
+    /// The nodes of the backup. The return of one shows that the recovery is real.
+    pub former_nodes: Vec<NodeId>,
 }
 
 /// The restore of a volume, or of its group.

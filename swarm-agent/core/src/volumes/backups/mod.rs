@@ -1,5 +1,7 @@
 //! An agent's decisions about off-site backups: the snapshots that expire, those of a restore, and
-//! whether restic still works.
+//! whether restic still works. `incarnations` says which snapshots are this swarm's.
+
+mod incarnations;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -14,6 +16,8 @@ use swarm_model::{
     time::Timestamp,
     types::{RestoreOrder, Snapshot},
 };
+
+pub use self::incarnations::{Origin, origin};
 
 /// Every snapshot stays this long, so that a run after a mistake removes no earlier one of that day.
 const KEPT_IN_ANY_CASE: Duration = Duration::from_hours(24);

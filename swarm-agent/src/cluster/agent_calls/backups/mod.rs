@@ -80,11 +80,12 @@ impl BackupJobs {
         let _alone =
             (lane != Lane::List).then(|| Handle::current().block_on(self.lanes.lock(&name)));
         self.options.volume_disk().forget_abandoned_restores()?;
+        let (store, incarnation) = (call.store.clone(), Some(call.incarnation));
         let job = Job {
             options: &self.options,
             host: &self.host,
             call,
-            restic: Restic::new(&self.options, call.store.clone(), monitor)?,
+            restic: Restic::new(&self.options, store, incarnation, monitor)?,
         };
         job.run()
     }

@@ -25,25 +25,27 @@ impl Job<'_> {
         keep: Option<Retention>,
     ) -> anyhow::Result<BackupOutcome> {
         let mut all = Listings::new();
+        let mut successors = Vec::new();
         for target in targets {
             self.begin(format!("checking {}", target.repository), 0);
-            all.insert(
-                key(target).to_owned(),
-                self.restic
-                    .open(target.repository.clone())
-                    .list()?
-                    .snapshots,
-            );
+            let listing = self.restic.open(target.repository.clone()).list()?;
+            all.insert(key(target).to_owned(), listing.snapshots);
+            successors.push(listing.successor);
         }
-        let one = |target| {
-            self.prune_one(target, &all, keep)
-                .unwrap_or_else(|error| Pruned {
-                    error: format!("{error:#}"),
-                    ..Pruned::default()
-                })
+
+        let one = |(target, successor)| {
+            let pruned = self.prune_one(target, &all, keep);
+            let pruned = pruned.unwrap_or_else(|error| Pruned {
+                error: format!("{error:#}"),
+                ..Pruned::default()
+            });
+            Pruned {
+                successor,
+                ..pruned
+            }
         };
         Ok(BackupOutcome {
-            pruned: targets.iter().map(one).collect(),
+            pruned: targets.iter().zip(successors).map(one).collect(),
             ..BackupOutcome::default()
         })
     }
@@ -86,6 +88,7 @@ impl Job<'_> {
             missing,
             count: own.len() as u64,
             oldest: own.iter().map(|it| it.time).min().unwrap_or_default(),
+            ..Pruned::default()
         })
     }
 }

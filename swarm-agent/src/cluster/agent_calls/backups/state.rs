@@ -12,6 +12,7 @@ use swarm_model::{
     autolock::SecretKey,
     backup_store::BackupStore,
     id::ClusterId,
+    labels::cron::show,
     time::Timestamp,
     types::{Repository, Snapshot},
 };
@@ -21,7 +22,7 @@ use tokio::runtime::Handle;
 use super::Job;
 use crate::{
     config::Options,
-    restic::{Monitor, Restic},
+    restic::{Monitor, Restic, ResticError},
 };
 
 const FILE: &str = "swarm.backup";
@@ -42,7 +43,11 @@ impl Job<'_> {
             owner == swarm.as_str(),
             "the store has the backups of another swarm, {owner}: give this one another path, or bring that one back with `restore --from`"
         );
-        Ok(())
+
+        match listing.rival {
+            Some(time) => Err(ResticError::Rival(show(time)).into()),
+            None => Ok(()),
+        }
     }
 
     /// The state goes to a file first, because restic would take a broken stream for a whole one.
@@ -81,7 +86,7 @@ pub(crate) fn fetch(
     at: Option<Timestamp>,
     monitor: Monitor,
 ) -> anyhow::Result<(File, SecretKey)> {
-    let restic = Restic::new(options, store, monitor)?;
+    let restic = Restic::new(options, store, None, monitor)?;
     let (repository, directory) = (
         restic.open(Repository::State),
         options.volume_disk().temporary()?,

@@ -3,7 +3,10 @@
 use std::fs::{self, File};
 
 use swarm_api::swarm::cluster::Swarm;
-use swarm_api::swarm::extensions::{backup as names, off_site::AT};
+use swarm_api::swarm::extensions::{
+    backup as names,
+    off_site::{self, AT, Backups},
+};
 use swarm_api::swarm::node::Node;
 use swarm_model::autolock::SecretKey;
 use swarm_model::requests::REJOIN_GRACE;
@@ -131,6 +134,14 @@ async fn print_next_steps(app: &mut App, node: &str) -> Outcome {
          A worker that is back within {minutes} minutes keeps its tasks. The former managers are\n\
          listed as workers that are down; remove them with '{BINARY} node rm'."
     ))?;
+
+    let backups: Backups = app.client.get(off_site::PATH, &[]).await?;
+    if !backups.recovery.is_empty() {
+        app.say(format_args!(
+            "\nCron jobs, the ingress address and off-site backups stay off until a node rejoins.\n\
+             Unless this is a rehearsal, you can turn them on with '{BINARY} restore --finish'."
+        ))?;
+    }
     note_autolock(app).await
 }
 

@@ -53,7 +53,7 @@ fn restore_flags() -> Vec<Flag> {
     let from =
         "Restore everything from the off-site store that this file of restic's variables names";
     let resume = "After --from: fetch the volumes and start the services";
-    let finish = "After --resume: turn on cron jobs, the ingress address and backups";
+    let finish = "After a restore: turn on cron jobs, the ingress address and backups";
     let at = "With --from: take the last backup up to this time, or of this age";
     flags.extend([
         flag("at", Kind::Text, at),

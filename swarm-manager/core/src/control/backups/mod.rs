@@ -19,7 +19,7 @@ use swarm_model::{
 };
 
 use super::volume::{check_not_of_plugin, refused};
-use crate::volumes::backups::{put, records, restores, settings};
+use crate::volumes::backups::{put, records, release, renew_incarnation, restores, settings};
 pub use outcomes::take_backup_outcome;
 pub use recovery::recover;
 pub use report::backup_report;
@@ -49,7 +49,12 @@ pub fn change_backups(
                 return Err(refused(SHARES_STORE.into()));
             }
             (backups.is_requested, backups.is_paused) = (true, false);
-            backups.is_forced |= is_forced;
+            if *is_forced && backups.run.has_rival {
+                // The volumes that have shrunk need a confirmation of their own.
+                renew_incarnation(&mut backups, now);
+            } else {
+                backups.is_forced |= is_forced;
+            }
         }
         BackupChange::Restore(request) => {
             let restore = new_restore(&draft, &backups, request)?;
@@ -59,8 +64,11 @@ pub fn change_backups(
         BackupChange::Resume => resume(store, &mut backups)?,
         BackupChange::Finish => {
             check_resumed(&backups)?;
-            backups.recovery.take().ok_or_else(not_restored)?;
-            backups.is_requested |= core::mem::take(&mut backups.is_paused) && !is_off;
+            // A node that has rejoined may have ended the hold already.
+            if backups.recovery.is_none() && backups.incarnation == 0 {
+                return Err(refused("this swarm was not restored from a backup".into()));
+            }
+            release(&mut backups);
         }
     }
     put(&mut draft, backups);

@@ -41,12 +41,7 @@ pub fn take_backup_outcome(
     let (run, made) = (backups.run.clone(), outcome.snapshots.first());
     let made = made.filter(|it| is_id(&it.id) && outcome.error.is_empty());
     match &due.job {
-        BackupJob::Open { .. } => {
-            (backups.run.error, backups.run.phase) = (outcome.error, BackupPhase::Saving);
-            if !backups.run.error.is_empty() {
-                runs::end(&draft, &mut backups);
-            }
-        }
+        BackupJob::Open { .. } => opened(&draft, &mut backups, &outcome),
         BackupJob::Prepare { volumes } => prepared(&mut draft, &mut backups, volumes, &outcome),
         BackupJob::Save { volumes, .. } => {
             let group: Vec<String> = volumes.keys().cloned().collect();
@@ -91,6 +86,15 @@ pub fn take_backup_outcome(
 /// Whether a node's text is the identifier of a snapshot. It becomes an argument of restic.
 fn is_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+fn opened(draft: &Draft<'_>, backups: &mut Backups, outcome: &BackupOutcome) {
+    backups.run.error.clone_from(&outcome.error);
+    backups.run.has_rival = outcome.fault == BackupFault::Rival;
+    backups.run.phase = BackupPhase::Saving;
+    if !outcome.error.is_empty() {
+        runs::end(draft, backups);
+    }
 }
 
 fn prepared(
@@ -212,6 +216,9 @@ fn note_pruned(archive: &mut Archive, run: &BackupRun, target: &PruneTarget, res
     if result.error.is_empty() || result.count > 0 {
         archive.count = result.count;
         archive.oldest = result.oldest;
+    }
+    if result.error.is_empty() || result.successor.is_some() {
+        archive.successor = result.successor;
     }
     if result.error.is_empty() && target.part != 0 {
         (archive.checks, archive.checked) = (archive.checks.wrapping_add(1), run.round_started);

@@ -9,8 +9,8 @@ use swarm_model::{
     store::{Draft, Store, Transaction},
     time::Timestamp,
     types::{
-        Cluster, Condition, ConditionKind, FileData, FileSpec, NodeState, Recovery, Volume,
-        VolumeData, VolumePolicy,
+        Cluster, Condition, ConditionKind, FileData, FileSpec, NodeState, Volume, VolumeData,
+        VolumePolicy,
     },
 };
 
@@ -40,7 +40,7 @@ pub fn recover(
         data: file.clone(),
         ..FileSpec::default()
     });
-    backups.recovery = Some(Recovery::default());
+    backups.recovery.get_or_insert_default().is_resumed = false;
     for image in &mut backups.images {
         image.is_awaited = !image.snapshot.is_empty();
     }

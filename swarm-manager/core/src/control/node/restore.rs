@@ -1,13 +1,18 @@
 //! What becomes of the nodes when a swarm is restored from a backup.
 
+use alloc::boxed::Box;
+
 use swarm_model::{
     error::ControlError,
     store::{Object, Store, Transaction},
     time::Timestamp,
-    types::{BackupPhase, Condition, ConditionKind, Node, NodeState},
+    types::{Condition, ConditionKind, Node, NodeState},
 };
 
-use crate::control::{NewNode, add_node};
+use crate::{
+    control::{NewNode, add_node},
+    volumes::backups::hold_restored,
+};
 
 const AWAITED: &str = "waiting for the node to rejoin the restored swarm";
 const REPLACED: &str = "manager was replaced by a restore";
@@ -33,13 +38,9 @@ pub fn restore(store: &Store, new: NewNode, now: Timestamp) -> Result<Transactio
         node.status.set_conditions([Condition::new(kind, text)]);
         transaction = transaction.put(Object::Node(node), version);
     }
-    // This may be a rehearsal, whose runs would prune the snapshots of the swarm that still lives.
-    if let Some(mut cluster) = store.cluster().cloned()
-        && let Some(backups) = &mut cluster.backups
-    {
-        (backups.is_paused, backups.is_requested) = (true, false);
-        (backups.run.phase, backups.run.failures) = (BackupPhase::Idle, 0);
-        backups.restores.clear();
+
+    if let Some(mut cluster) = store.cluster().cloned() {
+        cluster.backups = Some(Box::new(hold_restored(store, now)));
         let version = cluster.meta.version;
         transaction = transaction.put(Object::Cluster(cluster), version);
     }

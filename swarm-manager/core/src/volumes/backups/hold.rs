@@ -1,15 +1,84 @@
-//! The tasks that get no node while a swarm is recovered from an off-site backup.
+//! The hold of a restored swarm. It may be a rehearsal beside the swarm that made the backup, so it
+//! leaves the ingress addresses, the cron jobs and the off-site store to that one. A recovery from
+//! that store also holds the tasks that lack their data.
 
 use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     id::TaskId,
-    store::Draft,
-    types::{Backups, Condition, ConditionKind, Task, Volume},
+    labels::ingress_address::addresses,
+    store::{Draft, Store},
+    time::Timestamp,
+    types::{BackupPhase, Backups, Condition, ConditionKind, NodeState, Recovery, Task, Volume},
     volumes::mounted,
 };
 
-use super::records;
+use super::{records, restores::is_fetchable, settings};
+use crate::volumes::epoch_at;
+
+/// The records of a swarm that is restored from the state in `store`.
+pub(crate) fn hold_restored(store: &Store, now: Timestamp) -> Backups {
+    let mut backups = records(store.cluster()).cloned().unwrap_or_default();
+    renew_incarnation(&mut backups, now);
+    backups.is_paused = true;
+    backups.is_requested = false;
+    backups.run.phase = BackupPhase::Idle;
+    backups.run.failures = 0;
+    backups.restores.clear();
+
+    let earlier = backups.recovery.take();
+    backups.recovery = (earlier.is_some() || has_something_to_hold(store)).then(|| Recovery {
+        is_resumed: earlier.is_none_or(|recovery| recovery.is_resumed),
+        former_nodes: store.nodes().map(|node| node.id.clone()).collect(),
+    });
+    backups
+}
+
+fn has_something_to_hold(store: &Store) -> bool {
+    let labels = store
+        .cluster()
+        .map(|cluster| &cluster.spec.annotations.labels);
+    let mut all = labels.into_iter().flat_map(addresses).flatten();
+
+    all.next().is_some()
+        || settings(store).is_some()
+        || store.services().any(|service| service.cron.is_some())
+}
+
+/// Begins an incarnation, which inherits the snapshots of all runs so far. The clock of an earlier
+/// leader may have been ahead.
+pub(crate) fn renew_incarnation(backups: &mut Backups, now: Timestamp) {
+    let known = backups.incarnation.max(backups.run.number);
+    backups.incarnation = known.saturating_add(1).max(epoch_at(now));
+}
+
+/// Ends the hold, and requests the run that it has kept back.
+pub(crate) fn release(backups: &mut Backups) {
+    backups.recovery = None;
+    backups.is_requested |= core::mem::take(&mut backups.is_paused) && !backups.secret.is_empty();
+}
+
+/// Ends the hold once a former node has rejoined, and nothing is left to fetch.
+pub(super) fn release_if_real(draft: &Draft<'_>, backups: &mut Backups) {
+    let Some(recovery) = backups
+        .recovery
+        .as_ref()
+        .filter(|recovery| recovery.is_resumed)
+    else {
+        return;
+    };
+    let mut former = recovery.former_nodes.iter().filter_map(|id| draft.node(id));
+    let has_rejoined = former.any(|node| node.status.state == NodeState::Ready);
+
+    let mut saved = backups
+        .images
+        .iter()
+        .filter(|image| !image.snapshot.is_empty());
+    let lacks_image = saved.any(|image| image.is_awaited || !image.error.is_empty());
+    if has_rejoined && !lacks_image && !draft.volumes().any(is_fetchable) {
+        release(backups);
+    }
+}
 
 /// The pending tasks that may get a node. The status of the others says why they wait.
 pub(crate) fn without_held(draft: &mut Draft<'_>, mut tasks: Vec<TaskId>) -> Vec<TaskId> {

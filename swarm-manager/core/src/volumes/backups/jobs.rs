@@ -194,6 +194,7 @@ pub fn call_for(
     Ok(BackupCall {
         job: job.clone(),
         store: access,
+        incarnation: records(store.cluster()).map_or(0, |backups| backups.incarnation),
         keys,
         sources,
     })

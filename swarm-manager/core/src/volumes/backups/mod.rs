@@ -7,7 +7,7 @@
 //! | `runs` | the start, the phases and the end of a run |
 //! | `restores` | the target of a restore, and the restores of a recovery |
 //! | `jobs` | the work that follows from the records |
-//! | `hold` | the tasks that wait for a recovery |
+//! | `hold` | the hold of a restored swarm, and the tasks that wait for a recovery |
 
 mod hold;
 mod jobs;
@@ -36,7 +36,7 @@ use swarm_model::{
 };
 
 use crate::volumes::moves::Scheduler;
-pub(crate) use hold::{lack, without_held};
+pub(crate) use hold::{hold_restored, lack, release, renew_incarnation, without_held};
 pub use jobs::{DueJob, call_for, jobs};
 
 /// The settings in the labels of the secret.
@@ -105,6 +105,7 @@ pub(crate) fn drive(
     let mut backups =
         (stored.cloned()).or_else(|| settings.as_ref().map(|_| Backups::default()))?;
     follow_secret(&mut backups, settings.as_ref(), draft.now(), rng);
+    hold::release_if_real(draft, &mut backups);
     let is_current = follow_volumes(draft, &backups);
     let run = settings
         .filter(|_| is_current)
@@ -125,13 +126,15 @@ fn follow_secret(
     if id == backups.secret {
         return;
     }
+    let location = settings.map_or(backups.location, |it| location(&it.secret.spec));
     if backups.secret.is_empty() {
-        (backups.since, backups.is_paused) = (now, false);
+        backups.since = now;
+        // Turning the backups off and on does not give a rehearsal the store of its origin.
+        backups.is_paused &= backups.recovery.is_some() && location == backups.location;
     }
     (backups.secret, backups.run.phase) = (id, BackupPhase::Idle);
     backups.is_requested = settings.is_some() && !backups.is_paused;
     backups.seed.get_or_insert_with(|| SecretKey::random(rng));
-    let location = settings.map_or(backups.location, |it| location(&it.secret.spec));
     if location != backups.location {
         *backups = Backups {
             seed: backups.seed.take(),
@@ -146,6 +149,7 @@ fn follow_secret(
                 ..BackupRun::default()
             },
             recovery: backups.recovery.take(),
+            incarnation: backups.incarnation,
             ..Backups::default()
         };
     }

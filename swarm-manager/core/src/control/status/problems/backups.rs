@@ -1,6 +1,7 @@
 //! The problems of off-site backups and of a recovery.
 
 use alloc::{format, string::String, vec::Vec};
+use core::time::Duration;
 
 use swarm_model::{
     labels::cron::{Schedule, show},
@@ -13,6 +14,10 @@ use swarm_model::{
 
 use super::GRACE;
 use crate::volumes::backups::{lack, records, runs::covered, settings};
+
+/// The time for which a later incarnation's snapshot is reported. It is never pruned, and an
+/// append-only store cannot be rid of it.
+const SUCCESSOR_REPORTED_FOR: Duration = Duration::from_hours(7 * 24);
 
 pub(super) fn problems(store: &Store, running: &[BackupActivity], now: Timestamp) -> Vec<Problem> {
     let Some((cluster, backups)) = store.cluster().zip(records(store.cluster())) else {
@@ -53,7 +58,25 @@ pub(super) fn problems(store: &Store, running: &[BackupActivity], now: Timestamp
     let failed = of_runs(store, backups);
     all.extend(overdue(backups, &settings.schedule, now).filter(|_| failed.is_empty()));
     all.extend(failed);
+    all.extend(of_successor(store, backups, now));
     all
+}
+
+/// A swarm that was restored from this one's backup has written to the store.
+fn of_successor(store: &Store, backups: &Backups, now: Timestamp) -> Option<Problem> {
+    let of_volumes = covered(store.volumes()).map(|(_, archive)| archive);
+    let archives = of_volumes.chain([&backups.state, &backups.image_archive]);
+    let latest = archives.filter_map(|archive| archive.successor).max()?;
+
+    (now.since(latest) < SUCCESSOR_REPORTED_FOR).then(|| {
+        let cause = format!(
+            "its latest snapshot is from {}; this swarm neither restores nor prunes them",
+            show(latest)
+        );
+        swarm("a restored copy of this swarm has written to its store")
+            .because(cause)
+            .then("swarm-manager node ls   # on the copy; switch its hosts off if it is a rehearsal, or else those of this swarm")
+    })
 }
 
 fn swarm(summary: impl Into<String>) -> Problem {
@@ -70,10 +93,12 @@ fn private(problem: Problem, cause: &str) -> Problem {
 
 fn of_runs(store: &Store, backups: &Backups) -> Vec<Problem> {
     if !backups.run.error.is_empty() {
-        return Vec::from([private(
-            swarm("the last backup has failed"),
-            &backups.run.error,
-        )]);
+        let failed = private(swarm("the last backup has failed"), &backups.run.error);
+        if backups.run.has_rival {
+            let remedy = "swarm-manager secret update SECRET FILE   # with another path in RESTIC_REPOSITORY";
+            return Vec::from([failed.then(remedy)]);
+        }
+        return Vec::from([failed]);
     }
     let mut all = Vec::new();
     for (name, archive) in [

@@ -13,7 +13,10 @@ use swarm_model::{
 use crate::ingress_address::{misfit, report};
 
 pub(super) fn problems(store: &Store) -> Vec<Problem> {
-    let Some(cluster) = store.cluster() else {
+    let Some(cluster) = store
+        .cluster()
+        .filter(|cluster| cluster.recovery().is_none())
+    else {
         return Vec::new();
     };
     let constraints = constraints(&cluster.spec.annotations.labels).unwrap_or_default();

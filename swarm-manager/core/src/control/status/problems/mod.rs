@@ -99,7 +99,8 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
         managers,
         counts: Some(counts(store, &seen.nodes, &paths, now)),
         problems: all,
-        holders: store.cluster().map_or_default(|it| it.holders.clone()),
+        holders: (store.cluster().filter(|_| recovery.is_none()))
+            .map_or_default(|cluster| cluster.holders.clone()),
         last_backup: crate::volumes::backups::settings(store).map(|_| {
             let records = crate::volumes::backups::records(store.cluster());
             records.and_then(|it| it.last_success).unwrap_or_default()

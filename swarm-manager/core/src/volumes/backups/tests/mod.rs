@@ -1,5 +1,6 @@
 //! A leader whose agents do every job at once, with the outcome that a test chooses.
 
+mod rehearsals;
 mod restores;
 mod runs;
 
