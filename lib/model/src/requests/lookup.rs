@@ -100,9 +100,26 @@ pub fn find_file<'a>(
 }
 
 /// The node that a user names by hostname, name, identifier or its prefix. The caller resolves
-/// "self".
+/// "self". A name that a restored node shares with the one it has replaced means the new one.
 pub fn find_node<'a>(store: &'a Store, given: &str) -> Result<&'a Node, ControlError> {
     let nodes: Vec<&Node> = store.nodes().collect();
+    find_node_preferring(&nodes, given, |node| !node.is_replaced())
+}
+
+/// The node that `node rm` names. Here a shared name means the node that a restore has replaced.
+pub fn find_node_to_remove<'a>(
+    nodes: impl IntoIterator<Item = &'a Node>,
+    given: &str,
+) -> Result<&'a Node, ControlError> {
+    let nodes: Vec<&Node> = nodes.into_iter().collect();
+    find_node_preferring(&nodes, given, Node::is_replaced)
+}
+
+fn find_node_preferring<'a>(
+    nodes: &[&'a Node],
+    given: &str,
+    is_preferred: fn(&Node) -> bool,
+) -> Result<&'a Node, ControlError> {
     // A worker chooses its hostname, and must not get the commands for another node's short ID.
     let is_id =
         given.len() >= SHORT_ID_LEN && nodes.iter().any(|it| it.id.as_str().starts_with(given));
@@ -111,10 +128,12 @@ pub fn find_node<'a>(store: &'a Store, given: &str) -> Result<&'a Node, ControlE
         node.spec.annotations.name == given
             || hostname.is_some_and(|description| description.hostname == given)
     };
+    let has_preferred = nodes.iter().any(|node| named(node) && is_preferred(node));
+
     find(
-        nodes.into_iter(),
+        nodes.iter().copied(),
         |node| node.id.as_str(),
-        named,
+        |node| named(node) && (is_preferred(node) || !has_preferred),
         "node",
         given,
     )

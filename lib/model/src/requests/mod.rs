@@ -25,7 +25,8 @@ pub use deployment::{
 };
 pub use etc_files::{check as check_etc_files, check_service as check_service_etc_files};
 pub use lookup::{
-    find_file, find_network, find_network_among, find_node, find_service, find_task, node_argument,
+    find_file, find_network, find_network_among, find_node, find_node_to_remove, find_service,
+    find_task, node_argument,
 };
 pub use port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use problem::{Findings, ManagerFinding, Problem, ProblemKind, SwarmCounts};

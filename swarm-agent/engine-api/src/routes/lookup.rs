@@ -15,6 +15,7 @@ use swarm_model::{
     error::Code,
     id::NetworkId,
     local_networks::NetworkRecord,
+    requests::find_node_to_remove,
     types::{FileKind, Network, Node, Service, StoredFile, Task},
 };
 
@@ -40,6 +41,17 @@ pub(crate) async fn node(api: &Api, reference: &str) -> Result<Node, ApiError> {
     };
     audit::found(Subject::Node, node.id.as_str(), &hostname(&node));
     Ok(node)
+}
+
+/// The node that the path of a removal names.
+pub(crate) async fn node_to_remove(api: &Api, reference: &str) -> Result<Node, ApiError> {
+    if reference == "self" {
+        return node(api, reference).await;
+    }
+    let nodes = api.control.nodes().await?;
+    let node = find_node_to_remove(&nodes, reference)?;
+    audit::found(Subject::Node, node.id.as_str(), &hostname(node));
+    Ok(node.clone())
 }
 
 /// The service that a path names.

@@ -216,6 +216,11 @@ fn a_worker_returns_by_itself_to_a_swarm_that_is_restored_at_the_same_address() 
     assert!(now.contains(&tasks[1]), "{now:?}");
     until_tasks_meet(&now[0], &now[1]);
     swarm.until_served().unwrap();
+
+    run(manager, "node update --label-add disk=ssd host1");
+    assert!(run(manager, "node inspect self").contains("ssd"));
+    run(manager, "node rm host1");
+    until_nodes(manager, &["host1 Ready Leader", "host2 Ready"]);
 }
 
 /// Replaces the host's addresses by these of the same subnet, and returns the first and the last.

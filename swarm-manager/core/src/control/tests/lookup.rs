@@ -1,6 +1,6 @@
 //! How objects are found by what a user names, and which tasks are up to date.
 
-use swarm_model::rollout::is_task_dirty;
+use swarm_model::{requests::find_node_to_remove, rollout::is_task_dirty, types::ManagerStatus};
 
 use super::*;
 
@@ -78,4 +78,38 @@ fn a_hostname_does_not_capture_the_short_id_of_another_node() {
         });
         assert_eq!(find_node(&cluster.store, hostname).unwrap().id, id(found));
     }
+}
+
+#[test]
+fn after_a_restore_a_shared_name_means_the_new_node_except_for_its_removal() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    let manager = ManagerStatus::new(1, "10.0.0.1:2377".parse().unwrap());
+    cluster.edit_node("n1", |node| node.manager = Some(manager));
+    let new = crate::testing::new_node("n3", Role::Manager);
+    cluster.commit(crate::control::restore(&cluster.store, new, cluster.now).unwrap());
+    cluster.register("n3");
+    let found = |cluster: &Cluster, given| {
+        let to_remove = find_node_to_remove(cluster.store.nodes(), given);
+        [find_node(&cluster.store, given), to_remove].map(|node| node.unwrap().id.clone())
+    };
+    let advice = |cluster: &Cluster| {
+        let seen = crate::control::Observations {
+            nodes: cluster.store.nodes().cloned().collect(),
+            ..Default::default()
+        };
+        let mut problems = crate::control::findings(&cluster.store, &seen, cluster.now).problems;
+        problems.retain(|problem| problem.kind == "node-down");
+        problems.remove(0).remedy
+    };
+    assert_eq!(found(&cluster, "n1"), [id("n1"), id("n1")]);
+    assert_eq!(found(&cluster, "n3"), [id("n3"), id("n3")]);
+    assert!(advice(&cluster).contains("`node rm n1`"));
+
+    cluster.edit_node("n3", |node| {
+        node.description.as_mut().unwrap().hostname = "n1".into();
+    });
+    let replaced: NodeId = id("n1");
+    assert_eq!(found(&cluster, "n1"), [id("n3"), id("n1")]);
+    assert_eq!(found(&cluster, replaced.as_str()), [id("n1"), id("n1")]);
+    assert!(advice(&cluster).contains(&alloc::format!("`node rm {replaced}`")));
 }

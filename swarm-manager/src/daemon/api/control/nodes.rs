@@ -4,7 +4,7 @@ use swarm_manager_core::control;
 use swarm_model::{
     error::ControlError,
     id::NodeId,
-    requests::find_node,
+    requests::{find_node, find_node_to_remove},
     types::{Node, NodeSpec, Version},
 };
 
@@ -52,7 +52,7 @@ impl Writer {
         force: bool,
     ) -> Result<(), ControlError> {
         self.commit(|store, now| {
-            let node = find_node(store, &reference)?;
+            let node = find_node_to_remove(store.nodes(), &reference)?;
             control::remove_node(store, &node.id, force, now)
         })
         .await

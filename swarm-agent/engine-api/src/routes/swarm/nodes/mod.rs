@@ -21,7 +21,7 @@ use crate::{
     http::request::{HandlerResult, Query, empty, json_request, object_version, ok, parse_filters},
     routes::{
         labels,
-        lookup::{manager, node},
+        lookup::{manager, node, node_to_remove},
     },
 };
 
@@ -72,7 +72,7 @@ pub(crate) async fn remove(
     query: Query,
 ) -> HandlerResult {
     manager(&api).await?;
-    let node = node(&api, &id).await?;
+    let node = node_to_remove(&api, &id).await?;
     api.control
         .remove_node(node.id.as_str(), flag(&query, "force"))
         .await?;

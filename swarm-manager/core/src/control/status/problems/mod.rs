@@ -59,6 +59,10 @@ pub struct Observations {
 
 /// The state of the swarm and all its problems, errors first.
 pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings {
+    let mut managers: Vec<_> = seen.nodes.iter().filter_map(manager).collect();
+    managers.sort_by(|one, other| one.name.cmp(&other.name));
+
+    let seen = &*nodes::with_distinct_names(seen);
     let (ejections, paths) = (Ejections::find(store), Paths::find(&seen.nodes));
     let mut all = nodes::of_managers(seen);
     all.extend(slow_disks::problems(seen));
@@ -92,8 +96,6 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
         all.extend(members::problem(store, service, now));
     }
     all.sort_by_cached_key(|it| (!it.is_error, it.kind.clone(), it.name.clone()));
-    let mut managers: Vec<_> = seen.nodes.iter().filter_map(manager).collect();
-    managers.sort_by(|one, other| one.name.cmp(&other.name));
     Findings {
         has_quorum: true,
         managers,

@@ -1,6 +1,7 @@
 //! The problems of managers and nodes, and those that their agents have found.
 
 use alloc::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     format,
     vec::Vec,
@@ -8,7 +9,7 @@ use alloc::{
 
 use swarm_model::{
     floor,
-    requests::{Problem, ProblemKind},
+    requests::{Problem, ProblemKind, port_conflicts::name},
     store::Store,
     time::Timestamp,
     types::{
@@ -20,6 +21,24 @@ use super::{GRACE, Observations, expiries::time_left, health, is_ready, subject}
 
 const DOWN: &str = "the node is down";
 const NOT_CONNECTED: &str = "the node is not connected";
+
+/// Names the nodes that share a hostname by their identifiers, so that the advised commands work.
+pub(super) fn with_distinct_names(seen: &Observations) -> Cow<'_, Observations> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for node in &seen.nodes {
+        *counts.entry(name(node)).or_default() += 1;
+    }
+
+    let mut named = Cow::Borrowed(seen);
+    for (index, node) in seen.nodes.iter().enumerate() {
+        if counts[name(node)] > 1
+            && let Some(description) = &mut named.to_mut().nodes[index].description
+        {
+            description.hostname = node.id.as_str().into();
+        }
+    }
+    named
+}
 
 pub(super) fn of_managers(seen: &Observations) -> Vec<Problem> {
     let managers = seen.nodes.iter().filter(|node| node.manager.is_some());
