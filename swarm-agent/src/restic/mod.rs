@@ -1,6 +1,7 @@
 //! restic, which stores the off-site backups. `process` runs it, and `repository` has its commands.
 //! Every call blocks, in a thread of the runtime that lives as long as the process.
 
+mod key_files;
 mod process;
 mod repository;
 
@@ -44,6 +45,10 @@ pub(crate) enum ResticError {
     Stalled(u64, String),
     #[error("restic {0} has failed: {1}")]
     Failed(String, String),
+    #[error(
+        "{0}; rest-server serves only two levels of directories, and each repository adds one to the address: shorten its path to one level"
+    )]
+    TooDeep(Box<Self>),
     #[error("restic {0} has done only a part: {1}")]
     Partial(String, String),
     #[error(transparent)]

@@ -37,7 +37,7 @@ use tokio::{
     time::{interval, timeout},
 };
 
-use super::{ADVICE, Monitor, ResticError, version};
+use super::{ADVICE, Monitor, ResticError, key_files::StoreAccess, version};
 use crate::config::Options;
 
 /// The time without progress after which the operator is told.
@@ -65,7 +65,9 @@ const INHERITED: [&str; 10] = [
 pub(crate) struct Restic {
     binary: PathBuf,
     cache: PathBuf,
-    temporary: Staging,
+    access: StoreAccess,
+    /// Has restic's temporary files and those of `access`, until the job ends.
+    _temporary: Staging,
     pub(crate) store: BackupStore,
     /// The swarm's incarnation. A host that is in no swarm has none, and sees all snapshots.
     pub(super) incarnation: Option<u64>,
@@ -121,10 +123,14 @@ impl Restic {
             Handle::current().block_on(check_directory(path, &monitor))?;
         }
 
+        let temporary = options.volume_disk().temporary()?;
+        let access = StoreAccess::prepare(&store, temporary.path());
+
         Ok(Self {
             binary: options.restic_path.clone(),
             cache: options.state_dir.join("restic-cache"),
-            temporary: options.volume_disk().temporary()?,
+            access: access.context("cannot write the store's key files")?,
+            _temporary: temporary,
             store,
             incarnation,
             monitor,
@@ -165,11 +171,12 @@ impl Restic {
         let inherited = INHERITED.map(|name| Some((name, std::env::var_os(name)?)));
         let mut command = Command::new(&self.binary);
         command
+            .args(&self.access.options)
             .args(invocation.arguments)
             .current_dir(invocation.directory)
             .env_clear()
             .envs(inherited.into_iter().flatten())
-            .envs(&self.store.variables)
+            .envs(self.access.variables.iter().cloned())
             .envs([("TZ", "UTC"), ("RESTIC_PROGRESS_FPS", "1")])
             .env(
                 "RESTIC_REPOSITORY",
@@ -177,7 +184,6 @@ impl Restic {
             )
             .env("RESTIC_PASSWORD", invocation.password)
             .env("RESTIC_CACHE_DIR", &self.cache)
-            .env("TMPDIR", self.temporary.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

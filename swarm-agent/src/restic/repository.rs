@@ -168,6 +168,11 @@ impl<'r> Opened<'r> {
             created => created.map(|_| None)?,
         };
         match (command(), refusal) {
+            (Err(ResticError::NoRepository(_)), Some(refusal))
+                if self.restic.store.is_too_deep_for_rest_server() =>
+            {
+                Err(ResticError::TooDeep(Box::new(refusal)))
+            }
             (Err(ResticError::NoRepository(_)), Some(refusal)) => Err(refusal),
             (result, _) => result,
         }

@@ -1,5 +1,6 @@
 //! Daemons that tests run beside the product: two releases of dockerd, Avahi, fail2ban, sshd,
-//! rclone and WordPress. They are taken out of their packages and kept below `target/tools`.
+//! rclone, rest-server and WordPress. They are taken out of their packages and kept below
+//! `target/tools`.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
@@ -17,6 +18,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
     ensure_fail2ban()?;
     ensure_sshd()?;
     ensure_rclone()?;
+    ensure_rest_server()?;
     ensure_dockerd()?;
     ensure_new_dockerd()?;
     ensure_wordpress()
@@ -53,6 +55,19 @@ fn ensure_new_dockerd() -> anyhow::Result<()> {
     let directory = workspace::tools().join("unpacked-dockerd-new");
     source.unpack("docker.io", &version, &directory)?;
     fs::rename(directory.join("usr/sbin/dockerd"), kept)?;
+    Ok(fs::remove_dir_all(&directory)?)
+}
+
+/// restic's REST server, which Debian 12 lacks.
+fn ensure_rest_server() -> anyhow::Result<()> {
+    const NAME: &str = "restic-rest-server";
+    if process::find(NAME).is_some() {
+        return Ok(());
+    }
+    println!("fetching {NAME} into target/tools");
+    let directory = workspace::tools().join("unpacked-rest-server");
+    PrivateSource::open("trixie")?.unpack_all([NAME.to_owned()].into(), &directory)?;
+    fs::rename(directory.join("usr/bin").join(NAME), workspace::tool(NAME)?)?;
     Ok(fs::remove_dir_all(&directory)?)
 }
 

@@ -1,14 +1,18 @@
 //! The content of the secret for backups: restic's variables, as `NAME=VALUE` lines.
 
+mod key_files;
+
 use alloc::{
     collections::BTreeMap,
     format,
     string::{String, ToString as _},
+    vec::Vec,
 };
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::key_files::KeyFile;
 use crate::types::Repository;
 
 /// The variable with the address below which the repositories are.
@@ -91,6 +95,10 @@ pub enum InvalidStore {
     Missing(&'static str),
     #[error("{REPOSITORY} must begin with s3:, b2:, azure:, gs:, rest:, sftp: or /")]
     Backend,
+    #[error("it sets both {0} and {0}_DATA")]
+    PathAndContent(&'static str),
+    #[error("{0} needs an address that begins with sftp:")]
+    NotSftp(&'static str),
 }
 
 impl BackupStore {
@@ -106,8 +114,8 @@ impl BackupStore {
         if text.contains('\r') {
             return Err(InvalidStore::CarriageReturn);
         }
-        for (number, line) in (1..).zip(text.lines()) {
-            check_shell_syntax(number, line)?;
+        for (number, line) in statements(text) {
+            check_shell_syntax(number, &line)?;
         }
         Ok(store)
     }
@@ -122,13 +130,13 @@ impl BackupStore {
         }
 
         let mut variables = BTreeMap::new();
-        for (number, line) in (1..).zip(text.lines()) {
+        for (number, line) in statements(&text) {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let (name, value) = assignment(number, line)?;
-            if ![REPOSITORY, PASSWORD].contains(&name) && VARIABLES.iter().all(|it| it.0 != name) {
+            if !is_known(name) {
                 return Err(InvalidStore::Unknown(name.into()));
             }
             if variables.insert(name.into(), value.into()).is_some() {
@@ -144,11 +152,12 @@ impl BackupStore {
         if !BACKENDS.iter().any(|it| address.starts_with(it)) {
             return Err(InvalidStore::Backend);
         }
-        Ok(Self {
+        let store = Self {
             address,
             password,
             variables,
-        })
+        };
+        store.check_key_files().map(|()| store)
     }
 
     /// The directory of a store that the hosts have mounted.
@@ -167,6 +176,14 @@ impl BackupStore {
         format!("{address}{separator}{repository}")
     }
 
+    /// Whether rest-server would refuse the repositories. It serves two levels of directories
+    /// (`MaxFolderDepth` in its source), and a repository's name is one.
+    pub fn is_too_deep_for_rest_server(&self) -> bool {
+        let url = self.address.strip_prefix("rest:");
+        let url = url.and_then(|url| url.split_once("://"));
+        url.is_some_and(|(_, location)| location.matches('/').count() >= 2)
+    }
+
     /// Replaces the keys in a message of restic.
     pub fn redact(&self, text: &str) -> String {
         let keys = VARIABLES.iter().filter(|it| it.1);
@@ -177,6 +194,36 @@ impl BackupStore {
         all.filter(|it| !it.is_empty())
             .fold(text.into(), |text: String, key| text.replace(key, "***"))
     }
+}
+
+fn is_known(name: &str) -> bool {
+    [REPOSITORY, PASSWORD].contains(&name)
+        || VARIABLES.iter().any(|(known, _)| *known == name)
+        || KeyFile::of_variable(name).is_some()
+}
+
+/// The lines with their numbers. The content of a [`KeyFile`] in single quotes counts as one.
+fn statements(text: &str) -> Vec<(usize, String)> {
+    let opens_content = |line: &str| {
+        let line = line.trim_start();
+        let line = line.strip_prefix("export ").unwrap_or(line).trim_start();
+        line.split_once("='").is_some_and(|(name, content)| {
+            KeyFile::of_variable(name).is_some() && !content.contains('\'')
+        })
+    };
+
+    let mut all: Vec<(usize, String)> = Vec::new();
+    let mut is_open = false;
+    for (number, line) in (1..).zip(text.lines()) {
+        if let Some((_, statement)) = all.last_mut().filter(|_| is_open) {
+            statement.extend(["\n", line]);
+            is_open = !line.contains('\'');
+        } else {
+            all.push((number, line.into()));
+            is_open = opens_content(line);
+        }
+    }
+    all
 }
 
 fn assignment(number: usize, line: &str) -> Result<(&str, &str), InvalidStore> {
@@ -335,6 +382,24 @@ mod tests {
             "AWS_SESSION_TOKEN=\nRESTIC_PASSWORD=a  # why",
         ] {
             assert_eq!(strictly(lines).unwrap().password, read_by_shell(lines));
+        }
+    }
+
+    #[test]
+    fn rest_server_has_room_for_one_directory_above_the_repositories() {
+        for (address, is_too_deep) in [
+            ("rest:https://me:key@host:8000/", false),
+            ("rest:https://host/user/", false),
+            ("rest:https://host/user/shop", true),
+            ("s3:https://host/bucket/shop", false),
+        ] {
+            let text = format!("RESTIC_REPOSITORY={address}\nRESTIC_PASSWORD=a");
+            let store = BackupStore::parse(text.as_bytes()).unwrap();
+            assert_eq!(
+                store.is_too_deep_for_rest_server(),
+                is_too_deep,
+                "{address}"
+            );
         }
     }
 

@@ -49,6 +49,8 @@ pub struct BackupReport {
     pub is_recovering: bool,
     /// The things that a restored swarm lacks, each with its remedy.
     pub missing: Vec<String>,
+    /// The files of the hosts that a recovery needs beside the secret.
+    pub host_files: Vec<String>,
 }
 
 /// The state, a volume or an image in a [`BackupReport`].

@@ -5,5 +5,5 @@ pub(crate) mod commands;
 pub(crate) mod dockerd_parity;
 pub(crate) mod flags;
 pub(crate) mod labels;
-mod remote;
+pub(crate) mod remote;
 mod walkthrough;

@@ -42,6 +42,7 @@ const PROGRAMS: &[&str] = &[
     "prometheus",
     "qemu-system-aar",
     "qemu-system-x86",
+    "restic-rest-ser",
     "ssh",
     "sshd",
 ];

@@ -63,6 +63,8 @@ pub struct Backups {
     pub fetching: bool,
     /// The things that a restored swarm lacks.
     pub missing: Vec<String>,
+    /// The files of the hosts that a recovery needs beside the secret.
+    pub host_files: Vec<String>,
     /// The nodes that were asked in vain.
     pub warnings: Vec<String>,
 }
@@ -179,6 +181,7 @@ impl Backups {
             recovery: recovery.unwrap_or_default().to_owned(),
             fetching: report.is_recovering,
             missing: report.missing,
+            host_files: report.host_files,
             warnings: Vec::new(),
         }
     }

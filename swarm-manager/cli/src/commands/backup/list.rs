@@ -71,6 +71,8 @@ pub(super) async fn ls(app: &mut App, matches: &Matches) -> Outcome {
     } else if !backups.error.is_empty() {
         notes.push(format!("The last run has failed: {}", backups.error));
     }
+    let files = backups.host_files.iter();
+    notes.extend(files.map(|file| format!("Beside the secret, a recovery needs {file}.")));
     notes.extend(backups.warnings);
     notes.iter().try_for_each(|it| app.warn(escape::line(it)))
 }

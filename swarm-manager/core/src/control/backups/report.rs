@@ -3,6 +3,7 @@
 use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
+    backup_store::BackupStore,
     constraint::Constraint,
     requests::{BackupActivity, BackupReport, BackupRow},
     store::{Draft, Store},
@@ -17,7 +18,7 @@ use swarm_model::{
 use super::uncovered::uncovered;
 use crate::volumes::{
     backups::{
-        lack, records,
+        Settings, lack, records,
         restores::{self, is_fetchable},
         runs::next_round,
         settings,
@@ -52,6 +53,7 @@ pub fn backup_report(
         run: backups.run.clone(),
         last_success: backups.last_success,
         next_run: scheduled.and_then(|it| next_round(&backups.run, &it.schedule, now)),
+        host_files: settings.as_ref().map_or_default(host_files),
         rows: settings.map_or_default(|_| rows(store, backups)),
         uncovered: uncovered(store),
         activities,
@@ -69,6 +71,11 @@ pub fn backup_report(
             || (is_resumed && has_room && store.volumes().any(is_next)),
         missing: missing(store, backups),
     }
+}
+
+fn host_files(settings: &Settings<'_>) -> Vec<String> {
+    let store = BackupStore::parse(settings.secret.spec.data.bytes());
+    store.map_or_default(|store| store.host_files())
 }
 
 /// A restore in place shows as under way until no task can write to the data that it has set aside.

@@ -64,8 +64,8 @@ fn check_retention(store: &Store, spec: &FileSpec) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Refuses content for a secret with these labels from which a shell would get other values.
-/// Content that has opened a store before passes.
+/// Refuses content for a secret with these labels from which a shell would get other values, or
+/// that some nodes cannot use. Content that has opened a store before passes.
 pub(in crate::control) fn check_new_content(
     store: &Store,
     spec: &FileSpec,
@@ -79,10 +79,14 @@ pub(in crate::control) fn check_new_content(
         return Ok(());
     }
 
-    match BackupStore::parse_strictly(content.bytes()) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(unusable(&spec.annotations.name, &error)),
-    }
+    let parsed = BackupStore::parse_strictly(content.bytes());
+    let parsed = parsed.map_err(|error| unusable(&spec.annotations.name, &error))?;
+
+    // A manager of 0.6.0 cannot read such a secret, and an agent would not write the files.
+    let carried = parsed.key_files().next();
+    carried.map_or(Ok(()), |(file, _)| {
+        feature_level::check_all(store, file.variable(), FeatureLevel(7))
+    })
 }
 
 /// Refuses to remove the secret, so that a clean-up of unused secrets does not end the backups.

@@ -4,7 +4,7 @@ mod overview;
 mod pipelines;
 mod relay;
 mod release;
-mod sshd;
+pub(crate) mod sshd;
 mod users;
 
 use std::{

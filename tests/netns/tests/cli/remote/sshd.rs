@@ -27,7 +27,7 @@ exec "$1" -D -e -f "$2/sshd_config"
 
 const PORT: u16 = 2222;
 
-pub(super) struct Sshd {
+pub(crate) struct Sshd {
     process: Child,
     directory: PathBuf,
     address: SocketAddr,
@@ -35,7 +35,7 @@ pub(super) struct Sshd {
 
 impl Sshd {
     /// The user `deploy` has only `docker` on its `PATH`, which is a link to `manager`.
-    pub(super) fn start(host: &Host, directory: &Path, manager: &Path) -> Self {
+    pub(crate) fn start(host: &Host, directory: &Path, manager: &Path) -> Self {
         fs::create_dir_all(directory.join("bin")).unwrap();
         symlink(manager, directory.join("bin/docker")).unwrap();
         for key in ["host_key", "key"] {
@@ -47,7 +47,8 @@ impl Sshd {
         let users = format!("deploy:*:0:0::{home}:/bin/sh\nsshd:*:99:99::/run/sshd:/bin/false\n");
         let configuration = format!(
             "ListenAddress {address}\nHostKey {home}/host_key\nAuthorizedKeysFile {home}/key.pub\n\
-             StrictModes no\nPidFile none\nSetEnv PATH={home}/bin\nKexAlgorithms curve25519-sha256\n{}",
+             StrictModes no\nPidFile none\nSetEnv PATH={home}/bin\nKexAlgorithms curve25519-sha256\n\
+             Subsystem sftp internal-sftp\n{}",
             paths_of_parts()
         );
         fs::write(directory.join("passwd"), users).unwrap();
@@ -73,16 +74,16 @@ impl Sshd {
         sshd
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("ssh://deploy@{}", self.address)
     }
 
     /// The private key of `deploy`.
-    pub(super) fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         self.read("key")
     }
 
-    pub(super) fn known_hosts(&self) -> String {
+    pub(crate) fn known_hosts(&self) -> String {
         let key = self.read("host_key.pub");
         format!("[{}]:{PORT} {key}", self.address.ip())
     }

@@ -3,6 +3,7 @@
 mod append_only;
 mod damage;
 mod faults;
+mod key_files;
 mod recovery;
 mod releases;
 mod restores;

@@ -392,3 +392,26 @@ fn all_snapshots_are_kept_only_once_every_manager_knows_that_value() {
 
     assert!(refusal.message.contains("needs version 0.7.0"), "{refusal}");
 }
+
+#[test]
+fn a_secret_carries_key_files_only_once_every_node_can_use_them() {
+    let mut world = World::new();
+    let with = |line: &str| FileSpec {
+        data: [FILE, b"\n", line.as_bytes()].concat().into(),
+        ..secret("offsite")
+    };
+    world.cluster.edit_node("n2", |node| {
+        node.description.as_mut().unwrap().feature_level = swarm_model::floor::FLOOR;
+    });
+
+    let refusal = world
+        .create_secret(with("RESTIC_CACERT_DATA='a\nb'"))
+        .unwrap_err();
+    assert!(refusal.message.contains("n2 is older"), "{refusal}");
+
+    world
+        .create_secret(with("RESTIC_CACERT=/etc/ca.pem"))
+        .unwrap();
+    let expected = "/etc/ca.pem (RESTIC_CACERT_DATA can carry it)";
+    assert_eq!(world.report().host_files, [expected]);
+}
