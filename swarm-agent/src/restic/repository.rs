@@ -296,8 +296,8 @@ impl<'r> Opened<'r> {
         Ok(Snapshot { id, ..snapshot })
     }
 
-    /// Tags the snapshot that restic has stored although it could not read every file.
-    fn mark_partial(&self, snapshot: &Snapshot) -> Result<(), ResticError> {
+    /// Tags a snapshot that restic has stored although it lacks files, or has them from two instants.
+    pub(crate) fn mark_partial(&self, snapshot: &Snapshot) -> Result<(), ResticError> {
         let upload = format!("run={},time={}", snapshot.run, snapshot.time.0);
         let arguments = ["tag", "--add", PARTIAL, "--tag", &upload];
         self.run(&arguments, TIMEOUT).map(drop)

@@ -37,7 +37,7 @@ impl fmt::Debug for BackupCall {
     }
 }
 
-/// The work of one call. Only [`Self::Save`] and [`Self::Fetch`] go to other agents than the leader's.
+/// The work of one call. Only those without the password go to other agents than the leader's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupJob {
     /// Create or open the repository of the state, and refuse that of another swarm or of a
@@ -51,6 +51,8 @@ pub enum BackupJob {
         volumes: BTreeMap<String, VolumeId>,
         max_freeze: Duration,
     },
+    /// Upload the node's copy of a volume that tasks only read. One without files gets no snapshot.
+    SaveReadOnly { run: u64, volume: String },
     /// Get an image from a node, and upload it.
     SaveImage { run: u64, reference: String },
     /// Upload the swarm's state.
@@ -96,7 +98,7 @@ impl BackupJob {
             | Self::SaveImage { .. }
             | Self::SaveState { .. }
             | Self::Prune { .. } => Lane::Run,
-            Self::Save { .. } => Lane::Save,
+            Self::Save { .. } | Self::SaveReadOnly { .. } => Lane::Save,
             Self::Find { .. } | Self::Fetch { .. } | Self::LoadImage { .. } => Lane::Restore,
             Self::List { .. } => Lane::List,
         }
@@ -104,7 +106,10 @@ impl BackupJob {
 
     /// Whether it needs the operator's password, which never reaches a worker.
     pub const fn needs_password(&self) -> bool {
-        !matches!(self, Self::Save { .. } | Self::Fetch { .. })
+        !matches!(
+            self,
+            Self::Save { .. } | Self::SaveReadOnly { .. } | Self::Fetch { .. }
+        )
     }
 
     /// The volumes whose derived keys it needs.
@@ -112,6 +117,7 @@ impl BackupJob {
         match self {
             Self::Prepare { volumes } => volumes.iter().collect(),
             Self::Save { volumes, .. } => volumes.keys().collect(),
+            Self::SaveReadOnly { volume, .. } => Vec::from([volume]),
             Self::Fetch { snapshots, .. } => snapshots.values().map(|it| &it.volume).collect(),
             Self::Open { .. }
             | Self::SaveImage { .. }

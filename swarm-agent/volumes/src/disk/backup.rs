@@ -9,11 +9,14 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use swarm_agent_copier::{allocated_bytes, apparent_bytes, punch_holes};
+use swarm_agent_copier::{
+    allocated_bytes, apparent_bytes, fingerprint, punch_holes, uncompressed_bytes,
+};
 use swarm_agent_core::volumes::standby::is_journal;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::time;
+use swarm_model::types::Snapshot;
 
 use super::{VolumeDisk, read, rename, standby::make_private, write};
 use crate::{Record, STAGING_PREFIX, discard};
@@ -93,6 +96,40 @@ impl VolumeDisk {
         write(&self.path(COPIES, name)?.join(LABELS), labels)
     }
 
+    /// Gives a volume that is uploaded without a local copy the entries of a snapshot, and returns
+    /// their directory. `None` if the node has no files of it.
+    pub fn label_in_place(&self, name: &str) -> Result<Option<PathBuf>, Error> {
+        let copy = self.read(name)?.copy;
+        let Some(copy) = copy.filter(|copy| !copy.is_empty && !copy.has_options) else {
+            return Ok(None);
+        };
+
+        let directory = self.path("", name)?;
+        write(&directory.join(LABELS), &copy.labels)?;
+        Ok(Some(directory))
+    }
+
+    /// Describes a volume's files as the snapshot that they would make now.
+    pub fn measure_in_place(&self, name: &str) -> Result<Snapshot, Error> {
+        let data = self.path("", name)?.join("_data");
+        Ok(Snapshot {
+            volume: name.to_owned(),
+            time: time::now(),
+            group: vec![name.to_owned()],
+            space: uncompressed_bytes(&data),
+            bytes: data_bytes(&data),
+            files: count_files(&data).map_err(Error::file("read", &data))?,
+            ..Snapshot::default()
+        })
+    }
+
+    /// A number that changes with any of a volume's files.
+    pub fn fingerprint_in_place(&self, name: &str) -> Result<u64, Error> {
+        let (data, scratch) = (self.path("", name)?.join("_data"), self.temporary()?);
+        let found = fingerprint(&data, scratch.path()).map_err(Error::file("read", &data))?;
+        Ok(found.files)
+    }
+
     /// Takes the local copy away, if there is one. Dropping the result deletes it.
     pub fn take_local_copy(&self, name: &str) -> Result<Option<Staging>, Error> {
         let path = self.path(COPIES, name)?;
@@ -150,6 +187,22 @@ impl VolumeDisk {
         }
         Ok(())
     }
+}
+
+/// The number of entries below a directory that are no directories, as a pass counts them.
+fn count_files(top: &Path) -> io::Result<u64> {
+    let (mut open, mut count) = (vec![top.to_owned()], 0);
+    while let Some(directory) = open.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                open.push(entry.path());
+            } else {
+                count += 1;
+            }
+        }
+    }
+    Ok(count)
 }
 
 fn labels(fetched: &Path) -> io::Result<BTreeMap<String, String>> {

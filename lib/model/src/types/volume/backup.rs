@@ -43,6 +43,9 @@ pub struct Backups {
     pub image_archive: Archive,
     /// The images that no registry has.
     pub images: Vec<SavedImage>,
+    /// The volumes without a home that services only read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub read_only: Vec<ReadOnlyVolume>,
     /// The restores of volumes that are under way, or have ended lately.
     pub restores: Vec<VolumeRestore>,
     /// Present from a restore of the state until a former node rejoins, or `restore --finish`.
@@ -50,6 +53,34 @@ pub struct Backups {
     /// Tells apart the swarms that restores have made of one. It is 0 before the first restore, and
     /// then the time of the last one, on the scale of the runs' numbers.
     pub incarnation: u64,
+}
+
+impl Backups {
+    /// The records of all repositories but those of volumes with a home.
+    pub fn archives(&self) -> impl Iterator<Item = &Archive> {
+        let read_only = self.read_only.iter().map(|volume| &volume.archive);
+        [&self.state, &self.image_archive]
+            .into_iter()
+            .chain(read_only)
+    }
+
+    /// The record of a volume that services only read.
+    pub fn read_only_volume(&self, name: &str) -> Option<&ReadOnlyVolume> {
+        self.read_only.iter().find(|volume| volume.name == name)
+    }
+}
+
+/// A volume that replicas only read. Each of their nodes has its own copy, and a run saves the first
+/// one that has files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReadOnlyVolume {
+    pub name: String,
+    /// The node whose copy the latest snapshot has.
+    pub node: NodeId,
+    /// The nodes that the present run has yet to ask, beginning with the one that it asks now.
+    pub sources: Vec<NodeId>,
+    pub archive: Archive,
 }
 
 /// One attempt to save the swarm. A round is a scheduled or requested run with its retries, which

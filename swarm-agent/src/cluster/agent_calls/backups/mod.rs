@@ -108,6 +108,7 @@ impl Job<'_> {
                 volumes,
                 max_freeze,
             } => self.save(*run, volumes, *max_freeze),
+            BackupJob::SaveReadOnly { run, volume } => return self.save_read_only(*run, volume),
             BackupJob::SaveImage { run, reference } => {
                 self.save_image(*run, reference).map(|it| vec![it])
             }

@@ -11,8 +11,10 @@ use swarm_agent_core::volumes::{
 };
 use swarm_agent_executor::VolumeDisk;
 use swarm_model::{
+    agent_call::BackupOutcome,
     id::VolumeId,
-    types::{Repository, RestoreOrder, Snapshot},
+    labels::backup::OPT_OUT,
+    types::{BackupFault, Repository, RestoreOrder, Snapshot},
     volumes::is_name,
 };
 use tokio::runtime::Handle;
@@ -60,6 +62,30 @@ impl Job<'_> {
         let copy = self.options.volume_disk().local_copy(&snapshot.volume)?;
         let source = (copy.as_path(), &VolumeDisk::SNAPSHOT_ENTRIES[..]);
         self.keyed(&snapshot.volume)?.upload(source, snapshot, &[])
+    }
+
+    /// No task writes to the volume, so it needs neither a freeze nor a local copy.
+    pub(super) fn save_read_only(&self, run: u64, volume: &str) -> anyhow::Result<BackupOutcome> {
+        let disk = self.options.volume_disk();
+        let Some(directory) = disk.label_in_place(volume)? else {
+            return Ok(BackupOutcome::default());
+        };
+        let before = disk.fingerprint_in_place(volume)?;
+        let snapshot = disk.measure_in_place(volume)?;
+
+        self.begin(format!("uploading {volume}"), snapshot.space);
+        let repository = self.keyed(volume)?;
+        let source = (directory.as_path(), &VolumeDisk::SNAPSHOT_ENTRIES[..]);
+        let snapshot = repository.upload(source, Snapshot { run, ..snapshot }, &[])?;
+        if disk.fingerprint_in_place(volume)? == before {
+            return Ok(BackupOutcome::of(vec![snapshot]));
+        }
+
+        repository.mark_partial(&snapshot)?;
+        let error = format!(
+            "something other than a task has changed it during the upload: repeat `backup run`, or leave it out with the label {OPT_OUT}=none on its readers"
+        );
+        Ok(BackupOutcome::failed(error, BackupFault::Skipped))
     }
 
     /// The snapshots of a volume. One without a repository has none.

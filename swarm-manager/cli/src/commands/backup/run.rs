@@ -59,9 +59,9 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     app.say("The backup is complete.")?;
     match backups.uncovered.len() {
         0 => Ok(()),
-        1 => app.say("1 writable mount is not covered: see `backup ls`."),
+        1 => app.say("1 mount is not covered: see `backup ls`."),
         count => app.say(format_args!(
-            "{count} writable mounts are not covered: see `backup ls`."
+            "{count} mounts are not covered: see `backup ls`."
         )),
     }
 }

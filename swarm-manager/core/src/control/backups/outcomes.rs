@@ -1,6 +1,7 @@
 //! The outcomes of the jobs of off-site backups.
 
 use alloc::{format, string::String, vec::Vec};
+use core::slice;
 
 use swarm_model::{
     agent_call::{BackupJob, BackupOutcome, PruneTarget, Pruned},
@@ -12,10 +13,10 @@ use swarm_model::{
         Archive, BackupFault, BackupPhase, BackupRun, Backups, Repository, RestorePhase, Snapshot,
         Volume, VolumeRestore,
     },
-    volumes::{is_name, shrinkage},
+    volumes::{is_name, live_tasks, shrinkage},
 };
 
-use crate::volumes::backups::{DueJob, edit, jobs, put, records, restores, runs};
+use crate::volumes::backups::{DueJob, edit, jobs, put, read_only, records, restores, runs};
 use crate::volumes::install_older_copy;
 
 /// The most removed volumes that `backup ls` lists. The repositories of earlier ones stay too.
@@ -46,6 +47,9 @@ pub fn take_backup_outcome(
         BackupJob::Save { volumes, .. } => {
             let group: Vec<String> = volumes.keys().cloned().collect();
             saved(&mut draft, &mut backups, &group, &outcome);
+        }
+        BackupJob::SaveReadOnly { volume, .. } => {
+            read_only_saved(&mut backups, volume, &outcome, now);
         }
         BackupJob::SaveImage { reference, .. } => {
             for image in backups
@@ -104,19 +108,22 @@ fn prepared(
     outcome: &BackupOutcome,
 ) {
     if !outcome.error.is_empty() {
+        let why = (outcome.error.as_str(), outcome.fault);
+        let mut read_only = backups.read_only.iter_mut();
+        if let Some(volume) = read_only.find(|volume| names.contains(&volume.name)) {
+            volume.sources.clear();
+            return runs::note_failure(&mut volume.archive, backups.run.number, why);
+        }
+
         let archive = names
             .first()
             .and_then(|it| draft.volume(it)?.backup.as_ref());
         let group = archive.map_or_default(|it| it.group.clone());
-        return runs::fail(
-            draft,
-            &group,
-            backups.run.number,
-            (&outcome.error, outcome.fault),
-        );
+        return runs::fail(draft, &group, backups.run.number, why);
     }
     backups.prepared.extend_from_slice(names);
-    let is_removed = |name: &String| draft.volume(name).is_none();
+    let is_read = |name: &String| backups.read_only.iter().any(|volume| volume.name == *name);
+    let is_removed = |name: &String| draft.volume(name).is_none() && !is_read(name);
     let removed = backups.prepared.iter().filter(|it| is_removed(it)).count();
     let surplus = backups.prepared.extract_if(.., |it| is_removed(it));
     surplus
@@ -127,16 +134,7 @@ fn prepared(
 /// Records the snapshots of a group, all or none.
 fn saved(draft: &mut Draft<'_>, backups: &mut Backups, group: &[String], outcome: &BackupOutcome) {
     let (run, now) = (&backups.run, draft.now());
-    let of_member = |name: &String| {
-        let mut made = outcome.snapshots.iter();
-        let made = made.find(|it| it.volume == *name && is_id(&it.id))?;
-        Some(Snapshot {
-            run: run.number,
-            time: made.time.min(now),
-            group: group.to_vec(),
-            ..made.clone()
-        })
-    };
+    let of_member = |name: &String| reported(outcome, name, group, run.number, now);
     let all: Option<Vec<Snapshot>> = group.iter().map(of_member).collect();
     let Some(all) = all.filter(|_| outcome.error.is_empty()) else {
         let error = Some(outcome.error.as_str()).filter(|it| !it.is_empty());
@@ -148,15 +146,70 @@ fn saved(draft: &mut Draft<'_>, backups: &mut Backups, group: &[String], outcome
         return;
     };
     for snapshot in all {
-        edit(draft, &snapshot.volume.clone(), |it| {
-            let before = it.shrunk_from.take().or_else(|| it.snapshot.take());
-            let has_shrunk = |old: &Snapshot| {
-                shrinkage([old.files, snapshot.files], [old.bytes, snapshot.bytes]).is_some()
-            };
-            it.shrunk_from = before.filter(|old| !run.is_forced && has_shrunk(old));
-            (it.group, it.attempt, it.is_skipped) = (Vec::new(), run.number, false);
-            (it.error, it.snapshot) = (String::new(), Some(snapshot));
-        });
+        let name = snapshot.volume.clone();
+        edit(draft, &name, |archive| note_saved(archive, run, snapshot));
+    }
+}
+
+/// The snapshot that a node has made of a volume, with the fields that the leader knows better.
+fn reported(
+    outcome: &BackupOutcome,
+    name: &str,
+    group: &[String],
+    run: u64,
+    now: Timestamp,
+) -> Option<Snapshot> {
+    let mut made = outcome.snapshots.iter();
+    let made = made.find(|snapshot| snapshot.volume == name && is_id(&snapshot.id))?;
+    Some(Snapshot {
+        run,
+        time: made.time.min(now),
+        group: group.to_vec(),
+        ..made.clone()
+    })
+}
+
+fn note_saved(archive: &mut Archive, run: &BackupRun, snapshot: Snapshot) {
+    let before = archive
+        .shrunk_from
+        .take()
+        .or_else(|| archive.snapshot.take());
+    let has_shrunk = |old: &Snapshot| {
+        shrinkage([old.files, snapshot.files], [old.bytes, snapshot.bytes]).is_some()
+    };
+    archive.shrunk_from = before.filter(|old| !run.is_forced && has_shrunk(old));
+
+    archive.group.clear();
+    archive.attempt = run.number;
+    archive.is_skipped = false;
+    archive.error.clear();
+    archive.snapshot = Some(snapshot);
+}
+
+/// Records the snapshot of a volume that services only read, or goes on to the next node.
+fn read_only_saved(backups: &mut Backups, name: &String, outcome: &BackupOutcome, now: Timestamp) {
+    let mut all = backups.read_only.iter_mut();
+    let Some(volume) = all.find(|volume| volume.name == *name && !volume.sources.is_empty()) else {
+        return;
+    };
+    let (run, node) = (&backups.run, volume.sources.remove(0));
+
+    if !outcome.error.is_empty() {
+        volume.sources.clear();
+        runs::note_failure(
+            &mut volume.archive,
+            run.number,
+            (&outcome.error, outcome.fault),
+        );
+        if outcome.fault == BackupFault::NoAccess {
+            backups.prepared.retain(|prepared| prepared != name);
+        }
+    } else if let Some(snapshot) = reported(outcome, name, slice::from_ref(name), run.number, now) {
+        volume.sources.clear();
+        volume.node = node;
+        note_saved(&mut volume.archive, run, snapshot);
+    } else if volume.sources.is_empty() {
+        read_only::note_no_copy(volume, run);
     }
 }
 
@@ -185,7 +238,13 @@ fn pruned(
         let result = outcome.pruned.get(index).unwrap_or(&failure);
         let note = |archive: &mut Archive| note_pruned(archive, &run, target, result);
         match &target.repository {
-            Repository::Volume(name) => edit(draft, name, note),
+            Repository::Volume(name) => {
+                let mut read_only = backups.read_only.iter_mut();
+                match read_only.find(|volume| volume.name == *name) {
+                    Some(volume) => note(&mut volume.archive),
+                    None => edit(draft, name, note),
+                }
+            }
             Repository::State => note(&mut backups.state),
             Repository::Images => note(&mut backups.image_archive),
         }
@@ -256,7 +315,8 @@ fn commit(
     let node = draft.node(&restore.node).cloned();
     let node = node.ok_or_else(|| format!("node {} has left the swarm", restore.node))?;
     for name in restore.names() {
-        let had_tasks = draft.volume(name).is_some_and(|it| !it.awaits_restore);
+        let had_tasks = draft.volume(name).is_some_and(|it| !it.awaits_restore)
+            || live_tasks(draft, &node.id, name).next().is_some();
         install_older_copy(draft, name, &node, restore.number, rng).map_err(|it| it.message)?;
         if let Some(volume) = draft.volume(name).cloned() {
             draft.put_volume(Volume {

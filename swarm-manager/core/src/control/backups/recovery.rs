@@ -1,21 +1,24 @@
 //! The first change of a swarm that is restored from an off-site backup.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 
 use swarm_model::{
     backup_store::BackupStore,
     error::{Code, ControlError},
-    id::{NodeId, Random},
+    id::{NodeId, Random, VolumeId},
     store::{Draft, Store, Transaction},
     time::Timestamp,
     types::{
-        Cluster, Condition, ConditionKind, FileData, FileSpec, NodeState, Volume, VolumeData,
-        VolumePolicy,
+        Archive, Cluster, Condition, ConditionKind, FileData, FileSpec, NodeState, ReadOnlyVolume,
+        Volume, VolumeData, VolumePolicy,
     },
 };
 
 use super::super::file_versions::rotate;
-use crate::volumes::backups::{location, put, records, settings};
+use crate::volumes::{
+    backups::{location, put, records, settings},
+    epoch_at,
+};
 
 const LOST: &str = "node was replaced by a restore";
 
@@ -44,6 +47,8 @@ pub fn recover(
     for image in &mut backups.images {
         image.is_awaited = !image.snapshot.is_empty();
     }
+    let read_only = core::mem::take(&mut backups.read_only);
+    let generation = backups.generation;
     let mut draft = Draft::new(store, now);
     put(&mut draft, backups);
     if let Some(cluster) = draft.cluster().cloned() {
@@ -55,7 +60,17 @@ pub fn recover(
         (node.status).set_conditions([Condition::new(ConditionKind::ReplacedByRestore, LOST)]);
         draft.put_node(node);
     }
-    for volume in store.volumes() {
+    await_volumes(&mut draft);
+    for volume in read_only {
+        await_read_only(&mut draft, volume, generation, rng);
+    }
+    let mut transaction = draft.into_transaction();
+    transaction.changes.extend(rotated.changes);
+    Ok(transaction)
+}
+
+fn await_volumes(draft: &mut Draft<'_>) {
+    for volume in draft.base().volumes() {
         let has_data = !matches!(volume.data, VolumeData::Expected | VolumeData::Shared);
         draft.put_volume(Volume {
             awaits_restore: has_data && volume.policy() != VolumePolicy::Cache,
@@ -64,7 +79,34 @@ pub fn recover(
             ..volume.clone()
         });
     }
-    let mut transaction = draft.into_transaction();
-    transaction.changes.extend(rotated.changes);
-    Ok(transaction)
+}
+
+/// Gives a saved volume that replicas only read the record of lost data, so that it is fetched as
+/// any other.
+fn await_read_only(
+    draft: &mut Draft<'_>,
+    volume: ReadOnlyVolume,
+    generation: u64,
+    rng: &mut dyn Random,
+) {
+    if volume.archive.snapshot.is_none() {
+        return;
+    }
+
+    let stored = draft.volume(&volume.name).cloned().unwrap_or_default();
+    let archive = Archive {
+        generation,
+        is_covered: true,
+        ..volume.archive
+    };
+    draft.put_volume(Volume {
+        name: volume.name,
+        id: VolumeId::random(rng),
+        data: VolumeData::Present,
+        epoch: epoch_at(draft.now()).max(stored.epoch.saturating_add(1)),
+        search: Vec::new(),
+        backup: Some(Box::new(archive)),
+        awaits_restore: true,
+        ..stored
+    });
 }

@@ -9,8 +9,8 @@ use swarm_model::{
     store::{Draft, Store},
     time::Timestamp,
     types::{
-        Archive, Backups, Node, Repository, RestorePhase, SavedImage, Service, Task, Volume,
-        VolumeRestore,
+        Archive, Backups, Node, ReadOnlyVolume, Repository, RestorePhase, SavedImage, Service,
+        Task, Volume, VolumeRestore,
     },
     volumes::mounted,
 };
@@ -18,12 +18,12 @@ use swarm_model::{
 use super::uncovered::uncovered;
 use crate::volumes::{
     backups::{
-        Settings, lack, records,
+        Settings, lack, read_only, records,
         restores::{self, is_fetchable},
         runs::next_round,
         settings,
     },
-    has_replaced_data,
+    has_replaced_data, hostname,
 };
 
 /// The report, with the jobs that the leader has running.
@@ -117,7 +117,12 @@ fn row(repository: Repository, archive: &Archive) -> BackupRow {
     }
 }
 
-fn rows(store: &Store, backups: &Backups) -> Vec<BackupRow> {
+fn volume_rows(store: &Store, backups: &Backups) -> Vec<BackupRow> {
+    let draft = Draft::new(store, Timestamp::default());
+    let recovered = backups
+        .recovery
+        .as_ref()
+        .map_or_default(|_| read_only::readers(&draft));
     let of_volume = |volume: &Volume| {
         let archive = volume
             .backup
@@ -127,13 +132,27 @@ fn rows(store: &Store, backups: &Backups) -> Vec<BackupRow> {
         row.node.clone_from(&volume.hostname);
         if !archive.is_covered {
             (row.error, row.message) = (String::new(), "no longer saved".into());
+        } else if row.message.is_empty() && recovered.contains_key(&volume.name) {
+            row.message = "only one node gets it; replicas on other nodes find it empty".into();
         }
         Some(row)
     };
+
+    let of_read_only = |volume: &ReadOnlyVolume| BackupRow {
+        node: hostname(&draft, &volume.node),
+        ..row(Repository::Volume(volume.name.clone()), &volume.archive)
+    };
+    let with_home = store.volumes().filter_map(of_volume);
+    with_home
+        .chain(backups.read_only.iter().map(of_read_only))
+        .collect()
+}
+
+fn rows(store: &Store, backups: &Backups) -> Vec<BackupRow> {
     let removed = backups
         .prepared
         .iter()
-        .filter(|it| store.volume(it).is_none());
+        .filter(|name| store.volume(name).is_none() && backups.read_only_volume(name).is_none());
     let removed = removed.map(|name| BackupRow {
         repository: Repository::Volume(name.clone()),
         message: format!("removed; `backup ls {name}` lists its snapshots"),
@@ -148,7 +167,7 @@ fn rows(store: &Store, backups: &Backups) -> Vec<BackupRow> {
         message: backups.image_archive.prune_error.clone(),
         ..BackupRow::default()
     };
-    let volumes = store.volumes().filter_map(of_volume).chain(removed);
+    let volumes = volume_rows(store, backups).into_iter().chain(removed);
     let all = volumes.chain(backups.images.iter().map(of_image));
     [row(Repository::State, &backups.state)]
         .into_iter()

@@ -3,6 +3,7 @@
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 use swarm_model::{
+    id::NodeId,
     labels::{backup::OPT_OUT, volume::POLICY},
     requests::{UncoveredMount, port_conflicts::name},
     store::{Draft, Store},
@@ -10,6 +11,8 @@ use swarm_model::{
     types::{Mount, MountKind, Node, Service, Task, TaskState, Volume, VolumeData, VolumePolicy},
     volumes::{image_volume, is_volatile, mounted, policy_of, prototype},
 };
+
+use crate::volumes::{backups::records, hostname};
 
 /// Every such mount once, with each reason.
 pub(super) fn uncovered(store: &Store) -> Vec<UncoveredMount> {
@@ -83,6 +86,13 @@ fn other_copy(volume: &Volume, node: &Node) -> String {
     )
 }
 
+/// The node whose copy is saved, of a volume that services only read.
+fn source_of_read_only<'d>(draft: &'d Draft<'_>, volume: &str) -> Option<&'d NodeId> {
+    let backups = records(draft.cluster()).filter(|backups| !backups.secret.is_empty())?;
+    let record = backups.read_only_volume(volume)?;
+    record.archive.snapshot.as_ref().map(|_| &record.node)
+}
+
 fn reason(
     draft: &Draft<'_>,
     service: &Service,
@@ -111,6 +121,14 @@ fn reason(
         return Some(format!("the name {source} depends on the node or the task"));
     };
     let (volume, node) = (draft.volume(&own.name), draft.node(&task.node));
+    if let Some(saved_from) = source_of_read_only(draft, &own.name) {
+        let other = node.filter(|node| node.id != *saved_from)?;
+        let (other, saved_from) = (name(other), hostname(draft, saved_from));
+        return Some(format!(
+            "volume {} has another copy on {other} than that on {saved_from}",
+            own.name
+        ));
+    }
     let is_cache = policy_of(draft, service) == VolumePolicy::Cache
         && volume.is_none_or(|it| it.policy() == VolumePolicy::Cache);
     let why = match volume {

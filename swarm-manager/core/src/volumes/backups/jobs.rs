@@ -17,13 +17,13 @@ use swarm_model::{
     store::Store,
     time::Timestamp,
     types::{
-        Archive, BackupPhase, Backups, Node, NodeState, Repository, RestorePhase, TaskState,
-        VolumeRestore,
+        Archive, BackupPhase, Backups, Node, NodeState, ReadOnlyVolume, Repository, RestorePhase,
+        TaskState, VolumeRestore,
     },
 };
 
 use super::{
-    records,
+    read_only, records,
     runs::{covered, is_image_due, is_prune_due, local_reference},
     settings,
 };
@@ -65,7 +65,7 @@ pub fn jobs(store: &Store) -> Vec<DueJob> {
     let (run, swarm) = (backups.run.number, cluster.id.clone());
     match backups.run.phase {
         BackupPhase::Opening => due.push(DueJob::of_leader(BackupJob::Open { run, swarm })),
-        BackupPhase::Saving => due.extend(saves(store, backups)),
+        BackupPhase::Saving => due.extend(saves(store, backups).chain(read_only_saves(backups))),
         BackupPhase::State => due.push(DueJob::of_leader(BackupJob::SaveState { run, swarm })),
         // A restore takes no lock, so that read-only keys do. Pruning would move its data.
         BackupPhase::Pruning if !backups.restores.iter().any(VolumeRestore::is_pending) => {
@@ -125,6 +125,22 @@ fn saves<'s>(store: &'s Store, backups: &'s Backups) -> impl Iterator<Item = Due
     }))
 }
 
+fn read_only_saves(backups: &Backups) -> impl Iterator<Item = DueJob> {
+    backups.read_only.iter().filter_map(|record| {
+        let (node, volume) = (record.sources.first()?, record.name.clone());
+        if !backups.prepared.contains(&volume) {
+            let volumes = Vec::from([volume]);
+            return Some(DueJob::of_leader(BackupJob::Prepare { volumes }));
+        }
+
+        let run = backups.run.number;
+        Some(DueJob {
+            node: Some(node.clone()),
+            job: BackupJob::SaveReadOnly { run, volume },
+        })
+    })
+}
+
 fn prunes<'s>(
     store: &'s Store,
     backups: &'s Backups,
@@ -158,7 +174,12 @@ fn prunes<'s>(
         targets: Vec::from([target(Repository::State, &backups.state)]),
         keep,
     };
-    let own = [(&backups.image_archive, images), (&backups.state, state)].into_iter();
+    let own = read_only::saved(backups).map(move |ReadOnlyVolume { name, archive, .. }| {
+        let targets = Vec::from([target(Repository::Volume(name.clone()), archive)]);
+        let keep = keep.filter(|_| archive.shrunk_from.is_none());
+        (archive, BackupJob::Prune { targets, keep })
+    });
+    let own = own.chain([(&backups.image_archive, images), (&backups.state, state)]);
     groups.chain(own.filter(|it| is_prune_due(it.0, run)).map(|it| it.1))
 }
 

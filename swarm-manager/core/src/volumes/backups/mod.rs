@@ -5,12 +5,14 @@
 //! |---|---|
 //! | this file | the labelled secret, and the volumes that are covered |
 //! | `runs` | the start, the phases and the end of a run |
+//! | `read_only` | the volumes without a home that replicas only read |
 //! | `restores` | the target of a restore, and the restores of a recovery |
 //! | `jobs` | the work that follows from the records |
 //! | `hold` | the hold of a restored swarm, and the tasks that wait for a recovery |
 
 mod hold;
 mod jobs;
+pub(crate) mod read_only;
 pub(crate) mod restores;
 pub(crate) mod runs;
 #[cfg(test)]
@@ -106,6 +108,7 @@ pub(crate) fn drive(
         (stored.cloned()).or_else(|| settings.as_ref().map(|_| Backups::default()))?;
     follow_secret(&mut backups, settings.as_ref(), draft.now(), rng);
     hold::release_if_real(draft, &mut backups);
+    (backups.read_only).retain(|volume| read_only::is_homeless(draft, &volume.name));
     let is_current = follow_volumes(draft, &backups);
     let run = settings
         .filter(|_| is_current)

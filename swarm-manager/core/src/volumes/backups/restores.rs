@@ -10,6 +10,7 @@ use swarm_model::{
     types::{Backups, NodeState, RestoreOrder, RestorePhase, Volume, VolumeData, VolumeRestore},
 };
 
+use super::records;
 use crate::volumes::{
     homes::{epoch_at, hostname, is_searched},
     moves::{Group, Scheduler},
@@ -90,10 +91,12 @@ fn advance(
 ) -> Result<(), String> {
     conflict(draft, restore).map_or(Ok(()), Err)?;
     if restore.phase == RestorePhase::Placing {
-        let first = draft
-            .volume(&restore.request.volume)
-            .cloned()
-            .unwrap_or_default();
+        let name = &restore.request.volume;
+        let mut first = draft.volume(name).cloned().unwrap_or_default();
+        let backups = records(draft.cluster());
+        if let Some(read_only) = backups.and_then(|backups| backups.read_only_volume(name)) {
+            first.node.clone_from(&read_only.node);
+        }
         let nodes = targets(
             draft,
             scheduler,

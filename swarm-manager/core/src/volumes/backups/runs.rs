@@ -14,7 +14,7 @@ use swarm_model::{
     },
 };
 
-use super::edit;
+use super::{edit, read_only};
 use crate::volumes::{homes::epoch_at, moves::Group};
 
 /// The pauses after the runs of a round that have failed. The last one is repeated.
@@ -53,12 +53,14 @@ pub(super) fn drive(
         BackupPhase::Saving => {
             follow_images(draft, backups);
             let has_images = backups.images.iter().any(|it| is_image_due(it, backups));
-            if follow_groups(draft, &backups.run) && !has_images {
+            let has_tried_read_only = read_only::follow(draft, backups);
+            if follow_groups(draft, &backups.run) && has_tried_read_only && !has_images {
                 backups.run.phase = BackupPhase::State;
             }
         }
         BackupPhase::Pruning => {
-            let own = [&backups.state, &backups.image_archive];
+            let own = read_only::saved(backups).map(|volume| &volume.archive);
+            let own = own.chain([&backups.state, &backups.image_archive]);
             let mut all = covered(draft.volumes()).map(|it| it.1).chain(own);
             if !all.any(|it| is_prune_due(it, &backups.run)) {
                 drop(all);
@@ -94,15 +96,16 @@ fn begin_if_due(backups: &mut Backups, schedule: &Schedule, now: Timestamp) -> O
 
 /// Ends the run. Any error but a skipped group is followed by a retry.
 pub(crate) fn end(draft: &Draft<'_>, backups: &mut Backups) {
-    let own = [&backups.state, &backups.image_archive];
+    let own = backups.archives();
     let all: Vec<_> = covered(draft.volumes()).map(|it| it.1).chain(own).collect();
     let lacks_image = backups.images.iter().any(|it| it.snapshot.is_empty());
     let has_failed = lacks_image || !backups.run.error.is_empty();
     let is_complete = !has_failed && all.iter().all(|it| it.error.is_empty());
     let needs_retry =
         |it: &&Archive| !(it.prune_error.is_empty() && (it.error.is_empty() || it.is_skipped));
+    let is_retried = has_failed || all.iter().any(needs_retry);
     let run = &mut backups.run;
-    run.failures = if has_failed || all.iter().any(needs_retry) {
+    run.failures = if is_retried {
         run.failures.saturating_add(1)
     } else {
         0
@@ -114,7 +117,7 @@ pub(crate) fn end(draft: &Draft<'_>, backups: &mut Backups) {
 }
 
 /// Whether the run has yet to try a volume. A retry leaves out what the round has saved or skipped.
-fn is_save_due(archive: &Archive, run: &BackupRun) -> bool {
+pub(super) fn is_save_due(archive: &Archive, run: &BackupRun) -> bool {
     let is_settled =
         archive.attempt >= run.round && (archive.error.is_empty() || archive.is_skipped);
     archive.attempt < run.number && !is_settled
@@ -135,11 +138,16 @@ pub(super) fn is_prune_due(archive: &Archive, run: &BackupRun) -> bool {
 /// Ends the attempt to save a group without a snapshot.
 pub(crate) fn fail(draft: &mut Draft<'_>, group: &[String], run: u64, why: (&str, BackupFault)) {
     for name in group {
-        edit(draft, name, |it| {
-            (it.group, it.attempt, it.error) = (Vec::new(), run, why.0.into());
-            it.is_skipped = why.1 == BackupFault::Skipped;
-        });
+        edit(draft, name, |archive| note_failure(archive, run, why));
     }
+}
+
+/// Ends the attempt to save one volume without a snapshot.
+pub(crate) fn note_failure(archive: &mut Archive, run: u64, (error, fault): (&str, BackupFault)) {
+    archive.group.clear();
+    archive.attempt = run;
+    archive.error = error.into();
+    archive.is_skipped = fault == BackupFault::Skipped;
 }
 
 /// Forms the groups of the volumes that are due, and ends those that cannot be saved. Returns whether

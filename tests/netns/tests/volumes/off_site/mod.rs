@@ -4,7 +4,9 @@ mod append_only;
 mod damage;
 mod faults;
 mod key_files;
+mod read_only;
 mod recovery;
+mod rehearsals;
 mod releases;
 mod restores;
 

@@ -65,7 +65,7 @@ pub(super) fn problems(store: &Store, running: &[BackupActivity], now: Timestamp
 /// A swarm that was restored from this one's backup has written to the store.
 fn of_successor(store: &Store, backups: &Backups, now: Timestamp) -> Option<Problem> {
     let of_volumes = covered(store.volumes()).map(|(_, archive)| archive);
-    let archives = of_volumes.chain([&backups.state, &backups.image_archive]);
+    let archives = of_volumes.chain(backups.archives());
     let latest = archives.filter_map(|archive| archive.successor).max()?;
 
     (now.since(latest) < SUCCESSOR_REPORTED_FOR).then(|| {
@@ -115,23 +115,35 @@ fn of_runs(store: &Store, backups: &Backups) -> Vec<Problem> {
         let summary = format!("the last backup lacks image {}", image.reference);
         all.push(private(swarm(summary), &image.error));
     }
-    for (volume, archive) in covered(store.volumes()).filter(|it| !it.0.awaits_restore) {
-        let subject = ["volume", volume.name.as_str(), volume.name.as_str()];
-        let new = |summary: String| Problem::new(ProblemKind::Backup, subject, summary);
-        all.extend(of_archive(archive, "it", &new));
-        if let Some((old, last)) = archive.shrunk_from.as_ref().zip(archive.snapshot.as_ref()) {
-            let change = shrinkage([old.files, last.files], [old.bytes, last.bytes]);
-            let remedy = format!(
-                "swarm-manager backup run --force   # if that is intended; `backup ls {}` lists the earlier data",
-                volume.name
-            );
-            let cause = format!("it {} since {}", change.unwrap_or_default(), show(old.time));
-            all.push(
-                new("its old snapshots are not pruned".into())
-                    .because(cause)
-                    .then(remedy),
-            );
-        }
+    let with_home = covered(store.volumes()).filter(|(volume, _)| !volume.awaits_restore);
+    let with_home = with_home.map(|(volume, archive)| (&volume.name, archive));
+    let read_only = backups
+        .read_only
+        .iter()
+        .map(|volume| (&volume.name, &volume.archive));
+    all.extend(
+        with_home
+            .chain(read_only)
+            .flat_map(|(name, archive)| of_volume(name, archive)),
+    );
+    all
+}
+
+fn of_volume(name: &str, archive: &Archive) -> Vec<Problem> {
+    let subject = ["volume", name, name];
+    let new = |summary: String| Problem::new(ProblemKind::Backup, subject, summary);
+    let mut all = Vec::from_iter(of_archive(archive, "it", &new));
+    if let Some((old, last)) = archive.shrunk_from.as_ref().zip(archive.snapshot.as_ref()) {
+        let change = shrinkage([old.files, last.files], [old.bytes, last.bytes]);
+        let remedy = format!(
+            "swarm-manager backup run --force   # if that is intended; `backup ls {name}` lists the earlier data"
+        );
+        let cause = format!("it {} since {}", change.unwrap_or_default(), show(old.time));
+        all.push(
+            new("its old snapshots are not pruned".into())
+                .because(cause)
+                .then(remedy),
+        );
     }
     all
 }

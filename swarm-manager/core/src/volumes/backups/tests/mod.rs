@@ -1,5 +1,6 @@
 //! A leader whose agents do every job at once, with the outcome that a test chooses.
 
+mod read_only;
 mod rehearsals;
 mod restores;
 mod runs;
@@ -175,6 +176,8 @@ impl World {
         let mut outcome = BackupOutcome::of(Vec::from([snapshot("")]));
         if let BackupJob::Save { volumes, .. } = &due.job {
             outcome.snapshots = volumes.keys().map(|it| snapshot(it)).collect();
+        } else if let BackupJob::SaveReadOnly { volume, .. } = &due.job {
+            outcome.snapshots = Vec::from([snapshot(volume)]);
         } else if let BackupJob::Prune { targets, .. } = &due.job {
             outcome.pruned = targets.iter().map(|_| Pruned::default()).collect();
         } else if let BackupJob::Find { request, .. } = &due.job {

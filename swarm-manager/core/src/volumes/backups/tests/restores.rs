@@ -109,10 +109,8 @@ fn a_copy_that_has_survived_wins_over_its_snapshot() {
     world.wait(5);
     world.request(&BackupChange::Resume).unwrap();
     world.wait(10);
-    assert_eq!(
-        (world.work(), world.places(&db)),
-        (String::new(), Vec::from(["n2".into()]))
-    );
+    assert_eq!(world.work(), "Open Save@n2[data] SaveState Prune Prune");
+    assert_eq!(world.places(&db), ["n2"]);
     assert_eq!((&world.volume().id, &*world.volume().lost_on), (&data, ""));
 }
 
