@@ -165,6 +165,7 @@ impl Job<'_> {
             }
             BackupJob::Open { .. }
             | BackupJob::Prepare { .. }
+            | BackupJob::SaveReadOnly { .. }
             | BackupJob::List { .. }
             | BackupJob::LoadImage { .. } => Vec::new(),
         };
