@@ -6,6 +6,11 @@ import { isRunning } from "./task.ts";
 
 export type FileKind = "secret" | "config";
 
+/** Whether it is the secret of the off-site backups, which no service can mount. */
+export function isForBackups(file: StoredFile): boolean {
+  return file.Spec.Labels?.["swarm.backup.schedule"] !== undefined;
+}
+
 /** The IDs of the versions of a file that a specification refers to. */
 export function versionsIn(spec: TaskSpec | undefined, kind: FileKind, file: StoredFile): string[] {
   const { Secrets = [], Configs = [] } = spec?.ContainerSpec ?? {};

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Problem, Service, StoredFile, SwarmNode, VolumeHome } from "../api/types.ts";
-import { usesOf } from "./files.ts";
+import { isForBackups, usesOf } from "./files.ts";
 import { isEncrypted } from "./network.ts";
 import { nodeState, reserved } from "./node.ts";
 import { byCause } from "./problems.ts";
@@ -196,4 +196,10 @@ test("a ready node is marked as sick while the leader lists it so", () => {
   assert.deepEqual(state("n1", "node-sick", "warning"), { tone: "warn", label: "Sick" });
   assert.equal(state("n2", "node-sick", "error").label, "Ready");
   assert.equal(state("n1", "disk-full", "warning").label, "Ready");
+});
+
+test("the backups use the secret that has a schedule, and no other", () => {
+  const secret = (Labels: Record<string, string>): StoredFile => ({ Spec: { Name: "offsite", Labels } }) as StoredFile;
+  assert.equal(isForBackups(secret({ "swarm.backup.schedule": "@daily" })), true);
+  assert.equal(isForBackups(secret({ "swarm.backup.keep": "7d" })), false);
 });

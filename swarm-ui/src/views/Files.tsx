@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import type { StoredFile } from "../api/types.ts";
 import { useFiles, useServices, useTasks } from "../data/swarm.ts";
 import { commandLine } from "../model/changes.ts";
-import { type FileKind, possibleUsers, type Use, usesOf } from "../model/files.ts";
+import { type FileKind, isForBackups, possibleUsers, type Use, usesOf } from "../model/files.ts";
 import { natural, sentence } from "../model/format.ts";
 import { matches } from "../model/search.ts";
 import { href, setQuery, useRoute } from "../router.ts";
@@ -23,7 +23,7 @@ const TABS = [
 ];
 
 function Summary({ file, uses }: { file: StoredFile; uses: readonly Use[] }): JSX.Element {
-  if (file.Spec.Labels?.["swarm.backup.schedule"] !== undefined) return <Status tone="ok">Used by the backups</Status>;
+  if (isForBackups(file)) return <Status tone="ok">Used by the backups</Status>;
   const retired = uses.filter((it) => !it.isCurrent).length;
   if (retired > 0) return <Status tone="warn">{retired} on a retired version</Status>;
   return uses.length > 0 ? <Status tone="ok">Current</Status> : <Status tone="idle">Unused</Status>;
@@ -99,6 +99,7 @@ function Users({ kind, file }: { kind: FileKind; file: StoredFile }): JSX.Elemen
   const tasks = useTasks(users.length > 0 ? { service: users.map((it) => it.ID) } : null);
   const uses = usesOf(kind, file, users, tasks.data ?? []);
   const note = (it: Use): string | false => !it.isSpecified && "New tasks do not get this version.";
+  const withoutServices = isForBackups(file) ? "The off-site backups use this secret" : `No service uses this ${kind}`;
   return (
     <>
       <Card title="Used by" flush>
@@ -113,7 +114,7 @@ function Users({ kind, file }: { kind: FileKind; file: StoredFile }): JSX.Elemen
                 detail={note}
               />
             ) : (
-              <Empty icon="service" title={`No service uses this ${kind}`} />
+              <Empty icon="service" title={withoutServices} />
             )
           }
         </Await>
