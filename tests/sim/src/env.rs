@@ -68,6 +68,26 @@ pub enum Sabotage {
     AutoIgnored,
     /// A change of a volume leaves its automatic standby copy current.
     StaleCopyPromoted,
+    /// A home that returns with writes that a failover lacks is not reported.
+    DivergenceUnreported,
+    /// An agent starts a writer while another one's container still runs.
+    WriterNotAwaited,
+    /// A prune takes every volume that no container mounts.
+    IdleVolumePruned,
+    /// A standby copy goes to a node that the service's constraints exclude.
+    ConstraintIgnored,
+    /// A volume without a label stays on a drained node, and its task waits for it.
+    MoveCancelled,
+    /// The wait for a lost node begins a second late.
+    FailoverDelayed,
+    /// The move of a volume without a label never begins, and its task stays on the drained node.
+    MovePostponed,
+    /// `volume adopt --empty` expects a copy on the node.
+    EmptyFlagIgnored,
+    /// The survey of a watched volume causes an event, as a write does.
+    SurveyTakenForChange,
+    /// The policies `none` and `cache` act as `auto`.
+    OptOutIgnored,
 }
 
 /// A scheduling feature that has a scenario of its own, or all of them.

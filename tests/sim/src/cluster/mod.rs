@@ -31,7 +31,7 @@ use std::{
 use swarm_model::{
     id::{NodeId, TaskId},
     time::Timestamp,
-    types::{Role, TaskState},
+    types::{Role, Task, TaskState},
 };
 
 use crate::{
@@ -66,6 +66,8 @@ pub(crate) struct Host {
     pub(crate) desired_role: Mutex<Option<DesiredRole>>,
     /// The latest store index that its agent has received.
     pub(crate) received: Mutex<u64>,
+    /// The time at which its agent has last sent a heartbeat.
+    pub(crate) last_heartbeat: Mutex<Duration>,
     /// The member this host's manager is; written to disk by init and join.
     pub(crate) member: Mutex<Option<RaftId>>,
     process: Mutex<Option<Arc<Process>>>,
@@ -98,6 +100,7 @@ impl Host {
             worker: Mutex::new(Worker::new(volumes)),
             desired_role: Mutex::default(),
             received: Mutex::default(),
+            last_heartbeat: Mutex::default(),
             member: Mutex::default(),
             process: Mutex::default(),
             starts_at: Mutex::default(),
@@ -306,6 +309,15 @@ impl Cluster {
 
     pub(crate) fn is_chaos(&self) -> bool {
         self.chaos.load(Ordering::Relaxed)
+    }
+
+    /// The tasks whose containers run, on all hosts.
+    pub(crate) fn containers(&self) -> Vec<Task> {
+        let mut tasks = Vec::new();
+        for host in &self.hosts {
+            tasks.extend(lock(&host.worker).running_tasks().cloned());
+        }
+        tasks
     }
 
     /// Tasks that run on a node, whatever the managers believe.

@@ -1,10 +1,16 @@
 //! The planted bugs that stand for a wrong decision of the leader. Each changes a committed
 //! transaction before it is applied, on every member alike, so the product has no hook for them.
 
+use std::time::Duration;
+
 use swarm_model::{
+    constraint::Constraint,
     labels::volume::POLICY,
     store::{Change, Object, ObjectId, Store, Transaction},
-    types::{RemovedNodes, Service, StartHold, Task, TaskState, TimeRange, WatchState},
+    types::{
+        Node, NodeState, RemovedNodes, Service, StartHold, Task, TaskState, TimeRange, Volume,
+        VolumeData, VolumePolicy, WatchState,
+    },
 };
 
 use crate::env::Sabotage;
@@ -12,7 +18,7 @@ use crate::env::Sabotage;
 /// Changes a transaction that is about to be applied to the store.
 type Bug = fn(&mut Transaction, &Store);
 
-const BUGS: [(Sabotage, Bug); 13] = [
+const BUGS: [(Sabotage, Bug); 20] = [
     (Sabotage::AddressTwice, give_address_twice),
     (Sabotage::RemovalsForgotten, forget_removals),
     (Sabotage::ContentOverwritten, overwrite_content),
@@ -26,6 +32,13 @@ const BUGS: [(Sabotage, Bug); 13] = [
     (Sabotage::SickNodeDrained, drain_sick_nodes),
     (Sabotage::AutoIgnored, opt_out_of_auto),
     (Sabotage::StaleCopyPromoted, keep_copies_current),
+    (Sabotage::DivergenceUnreported, forget_divergence),
+    (Sabotage::ConstraintIgnored, copy_to_excluded_nodes),
+    (Sabotage::MoveCancelled, cancel_automatic_moves),
+    (Sabotage::FailoverDelayed, delay_failovers),
+    (Sabotage::MovePostponed, postpone_automatic_moves),
+    (Sabotage::EmptyFlagIgnored, expect_copies),
+    (Sabotage::OptOutIgnored, ignore_opt_outs),
 ];
 
 /// `None` if the sabotage is planted elsewhere.
@@ -49,6 +62,15 @@ fn services(transaction: &mut Transaction) -> impl Iterator<Item = &mut Service>
             return None;
         };
         Some(&mut **service)
+    })
+}
+
+fn volumes(transaction: &mut Transaction) -> impl Iterator<Item = &mut Volume> {
+    objects(transaction).filter_map(|object| {
+        let Object::Volume(volume) = object else {
+            return None;
+        };
+        Some(volume)
     })
 }
 
@@ -234,12 +256,89 @@ fn opt_out_of_auto(transaction: &mut Transaction, _store: &Store) {
 }
 
 fn keep_copies_current(transaction: &mut Transaction, _store: &Store) {
-    for object in objects(transaction) {
-        if let Object::Volume(volume) = object
-            && let Some(watch) = &mut volume.watch
-            && watch.state == WatchState::Quiet
-        {
+    for watch in volumes(transaction).filter_map(|volume| volume.watch.as_mut()) {
+        if watch.state == WatchState::Quiet {
             watch.unchanged_since = 1;
+        }
+    }
+}
+
+fn forget_divergence(transaction: &mut Transaction, _store: &Store) {
+    for volume in volumes(transaction) {
+        volume.set_aside_on.clear();
+    }
+}
+
+fn copy_to_excluded_nodes(transaction: &mut Transaction, store: &Store) {
+    for volume in volumes(transaction) {
+        let user = volume.active_user();
+        let Some(service) = user.and_then(|user| store.service_by_name(&user.service)) else {
+            continue;
+        };
+        let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
+        let is_excluded = |node: &&Node| {
+            !constraints
+                .iter()
+                .all(|constraint| constraint.matches(node))
+        };
+
+        if let Some(standby) = &mut volume.standby
+            && standby.running().is_some()
+            && let Some(node) = store.nodes().find(is_excluded)
+        {
+            standby.node = node.id.clone();
+        }
+    }
+}
+
+/// Takes back the moves that `auto` begins, and returns their volumes.
+fn take_automatic_moves(transaction: &mut Transaction) -> impl Iterator<Item = &mut Volume> {
+    let moving = volumes(transaction).filter(|volume| volume.moves_unprompted());
+    moving.map(|volume| {
+        volume.moving = None;
+        volume
+    })
+}
+
+fn cancel_automatic_moves(transaction: &mut Transaction, _store: &Store) {
+    for volume in take_automatic_moves(transaction) {
+        volume.retry.is_cancelled = true;
+    }
+}
+
+fn postpone_automatic_moves(transaction: &mut Transaction, _store: &Store) {
+    let next_year = transaction.now + Duration::from_hours(24 * 365);
+    for volume in take_automatic_moves(transaction) {
+        volume.retry.not_before = next_year;
+    }
+}
+
+fn delay_failovers(transaction: &mut Transaction, store: &Store) {
+    let is_down = |node: &Node| node.status.state == NodeState::Down;
+    for object in objects(transaction) {
+        if let Object::Node(node) = object
+            && is_down(node)
+            && !store.node(&node.id).is_some_and(is_down)
+        {
+            node.status.since = node.status.since + Duration::from_secs(1);
+        }
+    }
+}
+
+fn expect_copies(transaction: &mut Transaction, _store: &Store) {
+    for volume in volumes(transaction).filter(|volume| volume.data == VolumeData::Empty) {
+        volume.data = VolumeData::Chosen;
+    }
+}
+
+fn ignore_opt_outs(transaction: &mut Transaction, _store: &Store) {
+    for service in services(transaction) {
+        let labels = &mut service.spec.annotations.labels;
+        let opt_out = labels
+            .get_mut(POLICY)
+            .filter(|policy| ["none", "cache"].contains(&policy.as_str()));
+        if let Some(policy) = opt_out {
+            VolumePolicy::Auto.name().clone_into(policy);
         }
     }
 }

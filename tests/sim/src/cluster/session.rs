@@ -415,10 +415,13 @@ async fn exchange(
     held: &mut Held,
 ) -> Option<()> {
     let (cluster, this) = (&route.cluster, route.cluster.host(route.host));
+    this.has_agent().then_some(())?;
+
     let (statuses, programmed) = lock(&this.worker).report();
     let has_heartbeat = elapsed() >= heartbeats.sent + heartbeats.interval;
     if has_heartbeat {
         heartbeats.sent = elapsed();
+        *lock(&this.last_heartbeat) = elapsed();
     }
     let activities = lock(&this.worker).sleepers.take_reports(&cluster.env);
     let report = Report {

@@ -98,13 +98,13 @@ impl Worker {
         found.map(|(id, _)| id.clone()).collect()
     }
 
-    /// The tasks of jobs whose containers run.
-    pub(crate) fn running_jobs(&self) -> impl Iterator<Item = &Task> {
+    /// The tasks whose containers run.
+    pub(crate) fn running_tasks(&self) -> impl Iterator<Item = &Task> {
         let runs = |task: &Task| {
             (self.local.get(&task.id)).is_some_and(|it| it.state == TaskState::Running)
         };
         let tasks = swarm_model::assignments::tasks(&self.assignments);
-        tasks.filter(move |task| task.job_iteration.is_some() && runs(task))
+        tasks.filter(move |task| runs(task))
     }
 
     /// Ends every container, as a power loss does.

@@ -10,7 +10,7 @@ use swarm_model::{
     volumes::mounted,
 };
 
-use super::promises::writers::ORDINARY;
+use super::promises::writers::{EXCEPTION, ORDINARY};
 use crate::{env::Env, storage::volumes::VolumeDisk};
 
 /// How the moves of a run have ended. Each volume of a group counts.
@@ -64,8 +64,11 @@ pub(crate) fn check(store: &Store, disks: &BTreeMap<&NodeId, &VolumeDisk>) -> Re
         }
         let tasks = store.tasks_of_node(node);
         let running = tasks.filter(|task| task.status.state == TaskState::Running);
-        // Ordinary stacks may have several copies, and invariants of their own.
-        let running = running.filter(|it| !it.service_annotations.name.starts_with(ORDINARY));
+        // These services may have several copies, and invariants of their own.
+        let running = running.filter(|task| {
+            let service = &task.service_annotations.name;
+            !service.starts_with(ORDINARY) && !service.starts_with(EXCEPTION)
+        });
         for name in running.flat_map(mounted).map(|mount| mount.name) {
             let volume = store.volume(&name).filter(|it| it.node == **node);
             if volume.is_none_or(|it| it.data != VolumeData::Present) || !disk.is_mounted(&name) {

@@ -239,6 +239,14 @@ pub(super) fn set_clock(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -
     vec![rest]
 }
 
+/// Lets a long time pass at once. The leader dies, because a new one takes its timers from the clock.
+pub(super) fn let_time_pass(cluster: &Arc<Cluster>, time: Duration) {
+    cluster.leap(time);
+    if let Some(leader) = cluster.leader() {
+        kill(cluster, leader.host);
+    }
+}
+
 fn hand_over(cluster: &Arc<Cluster>) -> Rest {
     let Some(leader) = cluster.leader() else {
         return Rest::new();

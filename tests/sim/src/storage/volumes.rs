@@ -245,6 +245,15 @@ impl VolumeDisk {
         all.map(|content| &content.visible)
     }
 
+    /// The files of the volume's standby slots, complete or not.
+    pub(crate) fn standby_contents(&self, name: &str) -> impl Iterator<Item = &Writes> {
+        let slots = self
+            .standby
+            .iter()
+            .filter(move |((volume, _), _)| volume == name);
+        slots.map(|(_, (_, content))| &content.visible)
+    }
+
     /// `volume prune --all`.
     pub(crate) fn prune(&mut self) {
         self.remove(|stamp| stamp.is_none_or(|it| !it.is_kept && it.sealed == 0));

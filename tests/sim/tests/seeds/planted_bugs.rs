@@ -187,3 +187,63 @@ fn the_promotion_of_a_stale_copy_is_found() {
         "fails over to a stale copy",
     );
 }
+
+#[test]
+fn a_failover_whose_missing_writes_are_not_reported_is_found() {
+    let message = "has failed over without writes";
+    assert_found(Feature::Mixed, Sabotage::DivergenceUnreported, 0, message);
+}
+
+#[test]
+fn a_writer_that_starts_beside_its_predecessor_is_found() {
+    let message = "has two writers";
+    assert_found(Feature::Mixed, Sabotage::WriterNotAwaited, 0, message);
+}
+
+#[test]
+fn a_prune_that_takes_the_volume_of_an_idle_service_is_found() {
+    let message = "no disk has the writes";
+    assert_found(Feature::Mixed, Sabotage::IdleVolumePruned, 0, message);
+}
+
+#[test]
+fn a_copy_on_an_excluded_node_is_found() {
+    let message = "that its constraints exclude";
+    assert_found(Feature::Mixed, Sabotage::ConstraintIgnored, 0, message);
+}
+
+#[test]
+fn a_task_that_waits_for_data_on_a_healthy_node_is_found() {
+    let message = "lacks a task that Docker would run";
+    assert_found(Feature::Mixed, Sabotage::MoveCancelled, 0, message);
+}
+
+#[test]
+fn a_failover_that_is_a_second_late_is_found() {
+    let message = "waits too long for a lost host";
+    assert_found(Feature::Mixed, Sabotage::FailoverDelayed, 0, message);
+}
+
+#[test]
+fn a_drain_that_never_ends_is_found() {
+    let message = "stays on a drained node";
+    assert_found(Feature::Mixed, Sabotage::MovePostponed, 0, message);
+}
+
+#[test]
+fn a_command_that_does_not_end_its_wait_is_found() {
+    let message = "does not end the wait";
+    assert_found(Feature::Mixed, Sabotage::EmptyFlagIgnored, 0, message);
+}
+
+#[test]
+fn a_volume_that_causes_writes_at_rest_is_found() {
+    let message = "keeps writing or copying at rest";
+    assert_found(Feature::Mixed, Sabotage::SurveyTakenForChange, 0, message);
+}
+
+#[test]
+fn an_opt_out_that_is_ignored_is_found() {
+    let message = "unlike in 0.6.0";
+    assert_found(Feature::Mixed, Sabotage::OptOutIgnored, 0, message);
+}

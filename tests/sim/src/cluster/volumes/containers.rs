@@ -12,11 +12,15 @@ use swarm_model::{
 };
 
 use super::Volumes;
-use crate::{invariants::promises::data::QUIET, storage::volumes::Mount};
+use crate::{
+    env::Sabotage,
+    invariants::promises::data::{PROXY, QUIET},
+    storage::volumes::Mount,
+};
 
 /// Chance per tick, in thousandths, that a container writes, or syncs its write.
 const WRITES: u64 = 400;
-/// The same for a new write to the volume [`QUIET`]: about every 20 seconds.
+/// The same for a new write to the volumes [`QUIET`] and [`PROXY`]: about every 20 seconds.
 const QUIET_WRITES: u64 = 5;
 /// Chance, in thousandths, that a container has ended after its stop signal.
 const STOPS: u64 = 400;
@@ -59,7 +63,8 @@ impl Volumes {
                     && written.iter().any(|it| it.name == other.volume)
                     && (self.assigned(&other.volume)).is_some_and(|it| must_wait(it, own, writer))
             };
-            if self.disk.mounts.iter().any(is_rival) {
+            let waits = self.env.sabotage != Some(Sabotage::WriterNotAwaited);
+            if waits && self.disk.mounts.iter().any(is_rival) {
                 return None;
             }
             let mounts = mounted(task).into_iter().map(|mount| Mount {
@@ -139,7 +144,10 @@ impl Volumes {
     pub(super) fn write(&mut self, mut acknowledge: impl FnMut(&Mount, u64)) {
         for mount in self.disk.mounts.iter_mut().filter(|it| it.is_writable) {
             let copy = self.disk.copies.get_mut(&mount.volume);
-            let is_quiet = mount.volume == QUIET && mount.pending.is_none();
+            let is_quiet = [QUIET, PROXY].contains(&&*mount.volume) && mount.pending.is_none();
+            if is_quiet && !self.has_quiet_writes {
+                continue;
+            }
             let chance = if is_quiet { QUIET_WRITES } else { WRITES };
             let Some(copy) = copy.filter(|_| self.env.chance(chance)) else {
                 continue;

@@ -150,7 +150,9 @@ impl Volumes {
         let is_small = content.bytes() <= Watch::MAX_BYTES;
         let fingerprint = content.fingerprint();
 
-        self.agent.watched.insert(name.to_owned(), fingerprint);
+        let is_change = self.env.sabotage == Some(Sabotage::SurveyTakenForChange);
+        let watched = if is_change { !fingerprint } else { fingerprint };
+        self.agent.watched.insert(name.to_owned(), watched);
         Ok(Outcome::Survey(is_small.then_some(fingerprint)))
     }
 

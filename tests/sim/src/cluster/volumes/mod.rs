@@ -93,7 +93,10 @@ pub(crate) struct Volumes {
     incarnation: u64,
     /// Whether the agent has read the stored assignments.
     is_started: bool,
-    requests: u64,
+    /// Counts the requests to the keeper: for passes, admissions and backups.
+    pub(crate) requests: u64,
+    /// Whether containers still change the volumes that are seldom written to.
+    pub(crate) has_quiet_writes: bool,
     /// The host's clock at the last tick.
     clock: Timestamp,
     /// Not reported to a manager yet.
@@ -140,6 +143,7 @@ impl Volumes {
             incarnation: 0,
             is_started: false,
             requests: 0,
+            has_quiet_writes: true,
             clock: Timestamp::default(),
             outbox: Vec::new(),
             late_reports: BTreeMap::new(),

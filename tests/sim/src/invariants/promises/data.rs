@@ -1,21 +1,25 @@
 //! An acknowledged write stays on some disk until the operator chooses a copy. A task starts
 //! without it only after that choice, or after the promotion of a copy that had everything which its
-//! home had last reported. No drain, pause or outage excuses a start without data.
+//! home had last reported. `status` then names the writes that it lacks. No drain, pause or outage
+//! excuses a start without data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::{
     id::{NodeId, TaskId},
     store::{Event, Object, Store},
+    time::Timestamp,
     types::{NodeState, Volume, VolumeData, WatchState},
     volumes::mounted,
 };
 
-use super::Count;
+use super::{Count, named};
 use crate::storage::volumes::{Mount, VolumeDisk, Writes};
 
 /// The volume that is small, and seldom written to.
 pub(crate) const QUIET: &str = "settings";
+/// A proxy, and its volume of the same kind. Any copy of that may be promoted.
+pub(crate) const PROXY: &str = "x-proxy";
 
 /// An automatic promotion.
 #[derive(Debug)]
@@ -44,6 +48,8 @@ pub(crate) struct Ledger {
     cut_off: BTreeSet<TaskId>,
     /// The automatic promotions whose copies have yet to be checked.
     promotions: Vec<Promotion>,
+    /// By volume, the writes to the former home of an automatic promotion, until the operator accepts that.
+    unreported: BTreeMap<String, Writes>,
     /// The volumes of which several nodes have a copy by design.
     pub(crate) scattered: BTreeSet<&'static str>,
 }
@@ -58,6 +64,9 @@ impl Ledger {
 
         if self.cut_off.contains(&mount.task) {
             self.set_aside.push((name.clone(), Writes::from([write])));
+            if let Some(writes) = self.unreported.get_mut(name) {
+                writes.insert(write);
+            }
         } else if !is_new
             && !self.forfeited.contains(&mount.task)
             && !self.scattered.contains(&**name)
@@ -92,6 +101,9 @@ impl Ledger {
             }
             if new.adopted_at != old.adopted_at && (is_promotion || !author.is_empty()) {
                 count("adoptions");
+                if !author.is_empty() {
+                    self.unreported.remove(&new.name);
+                }
                 let owed = self.owed.remove_entry(&new.name);
                 self.set_aside.extend(owed.filter(|_| is_promotion));
                 self.chosen.insert(new.name.clone(), new.node.clone());
@@ -109,9 +121,17 @@ impl Ledger {
         {
             return Err(format!("volume {name} fails over from a home that is up"));
         }
+        if name == PROXY {
+            return Ok(());
+        }
         let watch = old.watch.filter(|watch| watch.state == WatchState::Quiet);
         let watch = watch.ok_or_else(|| format!("volume {name} fails over to a stale copy"))?;
 
+        let owed = self.owed.get(name).into_iter().flatten();
+        self.unreported
+            .entry(name.clone())
+            .or_default()
+            .extend(owed);
         self.cut_off.extend(displaced(store, old, new));
         self.promotions.push(Promotion {
             volume: name.clone(),
@@ -119,6 +139,37 @@ impl Ledger {
             cycle: new.promoted.unwrap_or_default(),
             fingerprint: watch.fingerprint,
         });
+        Ok(())
+    }
+
+    /// Notes that the managers have returned to a state that may precede the promotions.
+    pub(super) fn forget_promotions(&mut self) {
+        self.unreported.clear();
+    }
+
+    /// Checks, once all hosts have returned, that `status` names each volume whose failover lacks writes.
+    pub(crate) fn check_reported(
+        &self,
+        store: &Store,
+        disks: &BTreeMap<&NodeId, &VolumeDisk>,
+        now: Timestamp,
+    ) -> Result<(), String> {
+        for (name, writes) in &self.unreported {
+            let Some(volume) = store.volume(name).filter(|volume| volume.is_named()) else {
+                continue;
+            };
+            let copy = disks
+                .get(&volume.node)
+                .and_then(|disk| disk.copies.get(name));
+            let is_whole = copy.is_some_and(|copy| writes.is_subset(&copy.content.visible));
+
+            let mut problems = named::problems(store, now).into_iter();
+            if !is_whole && !problems.any(|problem| problem.name == *name) {
+                return Err(format!(
+                    "volume {name} has failed over without writes, and that is no problem"
+                ));
+            }
+        }
         Ok(())
     }
 

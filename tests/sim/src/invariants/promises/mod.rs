@@ -4,6 +4,10 @@
 //! | module | promise |
 //! |---|---|
 //! | `data` | An acknowledged write is never lost, and no task starts without its data. |
+//! | `constraints` | Copies go only to nodes that meet the service's constraints. |
+//! | `placeable` | Every task that Docker would place runs, unless its data is on a lost host. |
+//! | `failovers` | A task that need not wait for a lost host is assigned within 15 s. |
+//! | `opt_out` | `none` and `cache` place tasks as 0.6.0 does. |
 //! | `drains` | A drain ends without a task on the node, unless a label keeps one there. |
 //! | `backups` | No prune removes a snapshot that the latest saved state names. |
 //! | `standby` | A promoted copy is a state that the volume has had, and no last copy is deleted. |
@@ -17,17 +21,21 @@
 
 pub(crate) mod backups;
 pub(crate) mod changes;
+pub(crate) mod constraints;
 pub(crate) mod data;
 pub(crate) mod drains;
+pub(crate) mod failovers;
 pub(crate) mod jobs;
 pub(crate) mod named;
+pub(crate) mod opt_out;
+pub(crate) mod placeable;
 pub(crate) mod plans;
 pub(crate) mod standby;
 pub(crate) mod suspicions;
 mod updates;
 pub(crate) mod writers;
 
-use swarm_model::store::{Event, Store};
+use swarm_model::store::{Event, Store, Transaction};
 
 /// Counts a case that a run has exercised.
 type Count<'c> = &'c mut dyn FnMut(&'static str);
@@ -40,6 +48,7 @@ pub(crate) const RESTORE: &str = "restore";
 pub(crate) struct Promises {
     pub(crate) backups: backups::OffSite,
     pub(crate) data: data::Ledger,
+    pub(crate) exclusion: constraints::Exclusion,
     pub(crate) jobs: jobs::Runs,
     pub(crate) standby: standby::Copies,
     suspicions: suspicions::Suspicions,
@@ -51,16 +60,20 @@ impl Promises {
         &mut self,
         store: &Store,
         events: &[Event],
-        author: &str,
+        transaction: &Transaction,
         count: Count<'_>,
     ) -> Result<(), String> {
+        let author = &transaction.author;
         if author == RESTORE {
             count("restores");
+            self.data.forget_promotions();
             self.jobs.excuse_all(store);
             self.jobs.excuse_forgotten(events);
             return Ok(());
         }
         self.data.note(store, events, author, count)?;
+        self.exclusion.note(store, events, count);
+        opt_out::check_placements(store, events, transaction.now, count)?;
         self.suspicions.check(store, events, count)?;
         jobs::check_paused(store, events, count)?;
         updates::check(store, events, count)?;

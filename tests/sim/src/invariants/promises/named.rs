@@ -1,14 +1,32 @@
 //! Without faults, every service has its replicas, or the list of problems says why not.
 
 use swarm_manager_core::control::{Observations, findings, task_counts};
-use swarm_model::{requests::ProblemKind, store::Store, time::Timestamp};
+use swarm_model::{
+    requests::{Problem, ProblemKind},
+    store::Store,
+    time::Timestamp,
+};
 
-pub(crate) fn check(store: &Store, now: Timestamp) -> Result<(), String> {
+/// The list that `status` prints.
+pub(super) fn problems(store: &Store, now: Timestamp) -> Vec<Problem> {
     let seen = Observations {
         nodes: store.nodes().cloned().collect(),
         ..Observations::default()
     };
-    let problems = findings(store, &seen, now).problems;
+    findings(store, &seen, now).problems
+}
+
+/// The command that `status` gives for a volume that is out of service.
+pub(crate) fn remedy_of(store: &Store, volume: &str, now: Timestamp) -> Option<String> {
+    let mut errors = problems(store, now)
+        .into_iter()
+        .filter(|problem| problem.is_error);
+    let found = errors.find(|problem| problem.object == "volume" && problem.name == volume);
+    found.map(|problem| problem.remedy)
+}
+
+pub(crate) fn check(store: &Store, now: Timestamp) -> Result<(), String> {
+    let problems = problems(store, now);
     for service in store.services().filter(|it| !it.spec.mode.is_job()) {
         let counts = task_counts(store, service, now);
         let mut own = problems.iter().filter(|it| it.id == service.id.as_str());

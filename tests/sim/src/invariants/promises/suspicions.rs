@@ -102,7 +102,8 @@ impl Suspicions {
             return Ok(());
         };
         // The operator's constraint may name another node.
-        let is_free = task.spec.placement.constraints.is_empty();
+        let is_free =
+            !(task.spec.placement.constraints.iter()).any(|constraint| constraint.contains("=="));
         if task.node == home.id {
             count("tasks placed at a sick home");
         } else if is_free && !task.missing_data().is_empty() {

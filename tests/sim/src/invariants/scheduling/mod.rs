@@ -60,7 +60,7 @@ impl Scheduling {
             Feature::Cron => self.runs.check(commit, &mut count),
             Feature::StartOrder => self.rollouts.check(commit, &mut count),
             Feature::Rebalancing => self.moves.check(commit, &mut count),
-            Feature::Mixed => (self.promises).check(store, events, &transaction.author, &mut count),
+            Feature::Mixed => (self.promises).check(store, events, transaction, &mut count),
         }
     }
 }

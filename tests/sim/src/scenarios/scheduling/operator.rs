@@ -165,6 +165,12 @@ async fn outage(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
     Ok(())
 }
 
+/// Counts a case that the run has exercised.
+pub(super) fn count(cluster: &Cluster, case: &'static str) {
+    let exercised = &mut lock(&cluster.history.inner).scheduling.exercised;
+    *exercised.entry(case).or_default() += 1;
+}
+
 /// Waits until the check passes. `failure` says what it means if that does not happen.
 pub(super) async fn eventually(
     cluster: &Cluster,

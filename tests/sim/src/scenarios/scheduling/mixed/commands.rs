@@ -10,6 +10,7 @@ use swarm_model::{
 
 use super::{
     super::{operator::send, stacks::deployment::Deployment},
+    exceptions::Exception,
     stack::{self, BACKUP, DATABASES, Database, MIGRATE, SECRET},
 };
 use crate::{
@@ -19,8 +20,11 @@ use crate::{
         requests::{OFF_SITE, OPERATOR, Request},
         scheduling_requests::SchedulingRequest,
     },
-    env::{lock, sleep},
-    invariants::promises::changes::{APP, MISSING},
+    env::{Sabotage, lock, sleep},
+    invariants::promises::{
+        changes::{APP, MISSING},
+        opt_out::{CACHE, NONE},
+    },
     scenarios::nemesis,
 };
 
@@ -36,6 +40,7 @@ enum Command {
     RollBack,
     Scale,
     RenameAndPrune,
+    /// `volume prune --all` on every host.
     PruneVolumes,
     Drain,
     Move,
@@ -55,9 +60,11 @@ enum Command {
     Restore,
     /// A new release of the ordinary stack, whose idle service is scaled up or down.
     DeployOrdinary,
+    /// A new release of the services that have no home.
+    DeployExceptions,
 }
 
-const COMMANDS: [Command; 21] = [
+const COMMANDS: [Command; 22] = [
     Command::Deploy,
     Command::DeployBadImage,
     Command::RollBack,
@@ -79,6 +86,7 @@ const COMMANDS: [Command; 21] = [
     Command::Promote,
     Command::Restore,
     Command::DeployOrdinary,
+    Command::DeployExceptions,
 ];
 
 struct Operator {
@@ -146,9 +154,9 @@ impl Operator {
         let name = database.name(&self.cluster);
         let one_of = |names: &[&'static str]| names[env.index(names.len())];
         let request = match command {
-            Command::Deploy => database.spec(&env, name).into(),
+            Command::Deploy => database.spec(&self.cluster, name).into(),
             Command::DeployBadImage => {
-                let mut spec = database.spec(&env, name);
+                let mut spec = database.spec(&self.cluster, name);
                 spec.task.container.image = format!("postgres:{MISSING}");
                 let constraint = format!("node.id=={}", host.node_id);
                 spec.task
@@ -158,6 +166,7 @@ impl Operator {
                 spec.into()
             }
             Command::DeployOrdinary => return self.deploy_ordinary(),
+            Command::DeployExceptions => return self.deploy_exceptions(),
             Command::RollBack => edit(one_of(&[name, APP]), Edit::RollBack),
             Command::Scale => {
                 let replicas = env.below(database.max_replicas + 1);
@@ -172,10 +181,14 @@ impl Operator {
                 let prune = Request::RemoveService {
                     name: name.to_owned(),
                 };
-                return vec![prune, database.spec(&env, other).into()];
+                return vec![prune, database.spec(&self.cluster, other).into()];
             }
-            Command::PruneVolumes | Command::RemoveSealed => {
-                self.clean_up(command, host);
+            Command::PruneVolumes => {
+                self.prune_volumes();
+                return Vec::new();
+            }
+            Command::RemoveSealed => {
+                self.remove_sealed(host);
                 return Vec::new();
             }
             Command::Drain => self.drain_or_activate(host),
@@ -246,27 +259,51 @@ impl Operator {
         specs.map(Request::from).collect()
     }
 
-    fn clean_up(&self, command: Command, host: &Host) {
-        let disk = &mut lock(&host.worker).volumes.disk;
-        let history = lock(&self.cluster.history.inner);
-        let is_settled = history.store.volumes().all(|it| it.moving.is_none());
-        self.cluster
-            .env
-            .trace(format_args!("operator {command:?} on host {}", host.id));
-        if command == Command::PruneVolumes && !self.was_unused {
-            disk.prune();
-        } else if command == Command::RemoveSealed && is_settled {
-            // `volume ls --all-nodes` shows these copies beside a home that is ready.
-            let is_old = |epoch| {
-                let mut volumes = history.store.volumes();
-                volumes.any(|it| {
-                    it.old_copies
-                        .iter()
-                        .any(|old| old.epoch == epoch && old.node == host.node_id)
-                })
-            };
-            disk.remove(|stamp| stamp.is_some_and(|it| it.sealed != 0 && is_old(it.sealed)));
+    fn deploy_exceptions(&self) -> Vec<Request> {
+        let store = &lock(&self.cluster.history.inner).store;
+        let all = Exception::ALL.into_iter();
+        let deployed = all.filter(|exception| store.service_by_name(exception.name()).is_some());
+        deployed
+            .map(|exception| exception.spec(self.number).into())
+            .collect()
+    }
+
+    fn prune_volumes(&self) {
+        let env = &self.cluster.env;
+        for host in self
+            .cluster
+            .hosts
+            .iter()
+            .filter(|host| host.has_agent() && !self.was_unused)
+        {
+            env.trace(format_args!("operator prunes host {}", host.id));
+            let disk = &mut lock(&host.worker).volumes.disk;
+            if env.sabotage == Some(Sabotage::IdleVolumePruned) {
+                disk.remove(|stamp| stamp.is_none_or(|stamp| stamp.sealed == 0));
+            } else {
+                disk.prune();
+            }
         }
+    }
+
+    /// `volume ls --all-nodes` shows these copies beside a home that is ready.
+    fn remove_sealed(&self, host: &Host) {
+        let disk = &mut lock(&host.worker).volumes.disk;
+        let store = &lock(&self.cluster.history.inner).store;
+        if store.volumes().any(|volume| volume.moving.is_some()) {
+            return;
+        }
+
+        let env = &self.cluster.env;
+        env.trace(format_args!(
+            "operator removes the sealed copies of host {}",
+            host.id
+        ));
+        let is_old = |epoch| {
+            let mut copies = store.volumes().flat_map(|volume| &volume.old_copies);
+            copies.any(|old| old.epoch == epoch && old.node == host.node_id)
+        };
+        disk.remove(|stamp| stamp.is_some_and(|stamp| stamp.sealed != 0 && is_old(stamp.sealed)));
     }
 
     /// One node at a time is drained or paused.
@@ -291,7 +328,8 @@ impl Operator {
     fn change_volume(&self, command: Command, host: &Host) -> Option<Request> {
         let name = {
             let history = lock(&self.cluster.history.inner);
-            let volumes: Vec<&Volume> = history.store.volumes().collect();
+            let mut volumes: Vec<&Volume> = history.store.volumes().collect();
+            volumes.retain(|volume| ![NONE, CACHE].contains(&volume.name.as_str()));
             self.cluster.env.pick(&volumes)?.name.clone()
         };
         let node = host.node_id.to_string();

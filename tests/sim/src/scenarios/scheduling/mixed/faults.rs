@@ -23,8 +23,8 @@ const PAUSE_MS: (u64, u64) = (1000, 7000);
 const OUTAGE_MS: (u64, u64) = (3000, 9000);
 /// An outage in which a small volume fails over.
 const FAILOVER: Duration = Duration::from_secs(18);
-/// What the clocks leap by in a long outage.
-const LONG: Duration = Duration::from_mins(6);
+/// The leaps of the clocks in a long outage. After a day, the copies that moves have sealed are deleted.
+const LONG: [Duration; 2] = [Duration::from_mins(6), Duration::from_hours(25)];
 /// Bytes per second. The swarm's state is as much smaller than a real one as this is slower.
 const SLOW_LINK: u32 = 40_000;
 const MAX_ROUND_TRIP_MS: u64 = 1000;
@@ -105,8 +105,7 @@ fn home_of_quiet_volume(cluster: &Cluster) -> Option<HostId> {
     cluster.host_of(&volume.node).map(|home| home.id)
 }
 
-/// Minutes pass while the host is cut off. They pass at once, and a new leader takes its timers from
-/// the clock.
+/// Minutes pass while the host is cut off, or a day.
 async fn long_outage(cluster: &Arc<Cluster>, host: HostId) -> nemesis::Rest {
     let rest = nemesis::isolate(cluster, host, Duration::from_secs(14));
     sleep(Duration::from_secs(5)).await;
@@ -114,10 +113,7 @@ async fn long_outage(cluster: &Arc<Cluster>, host: HostId) -> nemesis::Rest {
         let history = &mut *lock(&cluster.history.inner);
         history.scheduling.promises.jobs.excuse_all(&history.store);
     }
-    cluster.leap(LONG);
-    if let Some(leader) = cluster.leader() {
-        nemesis::kill(cluster, leader.host);
-    }
+    nemesis::let_time_pass(cluster, LONG[cluster.env.index(LONG.len())]);
     rest
 }
 

@@ -3,32 +3,45 @@
 
 mod clones;
 mod commands;
+mod exceptions;
 mod faults;
+mod lost_host;
 mod ordinary;
+mod remedies;
+mod rest;
 mod sick_hosts;
 mod sleeper;
 mod stack;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use futures::future::select;
 use swarm_model::{
     id::NodeId,
     local_images::{is_spared, needed_in},
-    requests::VolumeChange,
-    types::{Task, VolumeData},
+    store::Store,
+    types::{Availability, FileKind, Task},
 };
 
-use super::operator::{eventually, poll, recovered, send};
+use super::{
+    operator::{count, insist, poll, recovered},
+    stacks::deployment::Deployment,
+};
 use crate::{
-    cluster::{Cluster, ingress, requests::Request, volumes},
+    cluster::{
+        Cluster, ingress,
+        requests::{OFF_SITE, Request},
+        volumes,
+    },
     env::{lock, sleep, spawn, start},
     invariants::{
         history::History,
-        promises::{drains, named, writers},
+        promises::{drains, named, opt_out, placeable, writers},
         scheduling::Scheduling,
     },
     scenarios::{chaos, nemesis},
@@ -41,7 +54,7 @@ const TICK: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     spawn(volumes::run(Arc::clone(cluster), check_disks));
-    spawn(watch_jobs(Arc::clone(cluster)));
+    spawn(watch_containers(Arc::clone(cluster)));
     spawn(ingress::run(Arc::clone(cluster)));
     spawn(volumes::backups::run(Arc::clone(cluster)));
     stack::set_ingress_address(cluster).await?;
@@ -52,29 +65,105 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
         faults::promote_behind_slow_link(cluster).await?;
     }
     let ordinary = ordinary::deploy(cluster).await?;
+
+    cause_faults(cluster, ordinary.clone()).await?;
+    check_prunes(cluster)?;
+    check_problems(cluster).await?;
+    let (recovery, choices) = (recover(cluster, ordinary), remedies::choose_copies(cluster));
+    select(Box::pin(recovery), pin!(choices))
+        .await
+        .factor_first()
+        .0?;
+
+    Box::pin(conclude(cluster)).await?;
+    poll(cluster, "without faults", || check_holder(cluster)).await
+}
+
+async fn cause_faults(cluster: &Arc<Cluster>, ordinary: Deployment) -> Result<(), String> {
     cluster.chaos.store(true, Ordering::Relaxed);
     let faults = vec![
         start(faults::run(Arc::clone(cluster))),
         start(sick_hosts::run(Arc::clone(cluster))),
     ];
-    let operator = vec![start(commands::run(Arc::clone(cluster), ordinary.clone()))];
+    let operator = vec![start(commands::run(Arc::clone(cluster), ordinary))];
     spawn(sleeper::run(Arc::clone(cluster)));
+
     let lasts = cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
     chaos::endure(cluster, lasts, faults, operator).await?;
-    check_prunes(cluster)?;
-    let now = || cluster.host(0).now();
-    eventually(cluster, "without faults", |it| {
-        named::check(&it.store, now())?;
-        drains::check(&it.store)
+    for host in &cluster.hosts {
+        lock(&host.worker).volumes.has_quiet_writes = false;
+    }
+    Ok(())
+}
+
+/// Before the operator repairs anything, `status` names each wait, and the writes that a failover lacks.
+async fn check_problems(cluster: &Cluster) -> Result<(), String> {
+    poll(cluster, "without faults", || {
+        volumes::with_disks(cluster, |disks| {
+            let history = lock(&cluster.history.inner);
+            let (store, now) = (&history.store, cluster.host(0).now());
+            named::check(store, now)?;
+            (history.scheduling.promises.data).check_reported(store, disks, now)
+        })
     })
-    .await?;
+    .await
+}
+
+/// Checks the drains and pauses that the operator has left, and then repairs the services.
+async fn recover(cluster: &Arc<Cluster>, ordinary: Deployment) -> Result<(), String> {
+    check_placements(cluster).await?;
     nemesis::activate_everything(cluster).await;
-    spawn(choose_copies(Arc::clone(cluster)));
     stack::repair(cluster).await?;
     ordinary::finish(ordinary).await?;
     recovered(cluster).await?;
-    sleeper::finish(cluster).await?;
-    poll(cluster, "without faults", || check_holder(cluster)).await
+    sleeper::finish(cluster).await
+}
+
+async fn check_placements(cluster: &Cluster) -> Result<(), String> {
+    observe(cluster, "without faults", |store, containers| {
+        drains::check(store, containers)?;
+        placeable::check(store, containers, &BTreeSet::new())
+    })
+    .await
+}
+
+/// Ends the run with one situation whose outcome other faults would blur.
+async fn conclude(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let has_backups = {
+        let store = &lock(&cluster.history.inner).store;
+        store.file_by_name(FileKind::Secret, OFF_SITE).is_some()
+    };
+    match cluster.env.below(8) {
+        0..2 if !has_backups => rest::run(cluster).await,
+        0..4 => drain(cluster).await,
+        _ => lost_host::run(cluster).await,
+    }
+}
+
+/// Drains the node of a container with a mount.
+async fn drain(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let mut containers = cluster.containers();
+    containers.retain(|task| !task.spec.container.mounts.is_empty());
+    let task = cluster.env.pick(&containers).ok_or("no mount")?;
+
+    let (node, availability) = (task.node.clone(), Availability::Drain);
+    insist(cluster, Request::SetAvailability { node, availability }).await?;
+    check_placements(cluster).await?;
+    count(cluster, "drains without faults");
+    Ok(())
+}
+
+/// Waits until a check of the committed state and of all running containers passes.
+async fn observe(
+    cluster: &Cluster,
+    failure: &str,
+    check: impl Fn(&Store, &[Task]) -> Result<(), String>,
+) -> Result<(), String> {
+    poll(cluster, failure, || {
+        let containers = cluster.containers();
+        check(&lock(&cluster.history.inner).store, &containers)
+    })
+    .await
 }
 
 /// One host replies for the ingress address: the recorded one, which has also announced it last.
@@ -119,6 +208,8 @@ fn check_disks(
     } = &mut history.scheduling;
     let mut count = |case| *exercised.entry(case).or_default() += 1;
     writers::check(disks)?;
+    opt_out::check_disks(disks)?;
+    promises.exclusion.check(disks)?;
     promises.backups.check(&history.store, &mut count)?;
     promises
         .standby
@@ -126,13 +217,21 @@ fn check_disks(
     promises.data.check(&history.store, disks, &mut count)
 }
 
-async fn watch_jobs(cluster: Arc<Cluster>) {
+/// Checks the containers of jobs, and those with data outside of local volumes.
+async fn watch_containers(cluster: Arc<Cluster>) {
     loop {
         sleep(TICK).await;
-        let mut running: Vec<Task> = Vec::new();
+        let (mut jobs, mut writers): (Vec<Task>, Vec<Task>) = Default::default();
         for host in &cluster.hosts {
-            running.extend(lock(&host.worker).running_jobs().cloned());
+            for task in lock(&host.worker).running_tasks() {
+                if task.job_iteration.is_some() {
+                    jobs.push(task.clone());
+                } else if writers::has_foreign_directory(task) {
+                    writers.push(task.clone());
+                }
+            }
         }
+
         let history = &mut *lock(&cluster.history.inner);
         let Scheduling {
             promises,
@@ -140,45 +239,7 @@ async fn watch_jobs(cluster: Arc<Cluster>) {
             ..
         } = &mut history.scheduling;
         let mut count = |case| *exercised.entry(case).or_default() += 1;
-        let verdict = promises.jobs.check(&history.store, &running, &mut count);
-        history.record_verdict(verdict);
-    }
-}
-
-/// Adopts a copy of each volume whose tasks ask for that.
-async fn choose_copies(cluster: Arc<Cluster>) {
-    loop {
-        sleep(10 * TICK).await;
-        let missing = {
-            let history = lock(&cluster.history.inner);
-            let store = &history.store;
-            let asks = |name: &str| {
-                let hint = format!("`volume adopt {name} ");
-                let mut pending = store.tasks().filter(|task| task.is_wanted());
-                pending.any(|task| task.node.is_empty() && task.status.err.contains(&hint))
-            };
-            let mut volumes = store.volumes();
-            let found = volumes.find(|it| {
-                it.data == VolumeData::Missing
-                    || ((it.node.is_empty() || it.is_unconfirmed()) && asks(&it.name))
-            });
-            found.map(|it| it.name.clone())
-        };
-        let Some(name) = missing else {
-            continue;
-        };
-        let largest = volumes::with_disks(&cluster, |disks| {
-            let size = |disk: &VolumeDisk| Some(disk.copies.get(&name)?.content.visible.len());
-            let (node, disk) = disks.iter().max_by_key(|(_, disk)| size(disk))?;
-            Some((node.to_string(), size(disk).is_none()))
-        });
-        if let Some((node, is_empty)) = largest {
-            let change = VolumeChange::Adopt {
-                node,
-                is_empty,
-                is_pinned: false,
-            };
-            send(&cluster, Request::ChangeVolume { name, change }).await;
-        }
+        let verdict = promises.jobs.check(&history.store, &jobs, &mut count);
+        history.record_verdict(verdict.and_then(|()| writers::check_containers(&writers)));
     }
 }

@@ -12,7 +12,7 @@ use swarm_model::{
     types::{NodeState, PortConfig, Service, ServiceSpec, SleepPhase, TaskState, WAKE_TIMEOUT},
 };
 
-use super::super::operator::{insist, label, mount, poll};
+use super::super::operator::{count, insist, label, mount, poll};
 use crate::{
     cluster::{Cluster, Host},
     env::{elapsed, lock, sleep},
@@ -50,11 +50,6 @@ fn phase(cluster: &Cluster) -> Option<SleepPhase> {
         .store
         .service_by_name(NAME)
         .and_then(Service::sleep_phase)
-}
-
-fn count(cluster: &Cluster, case: &'static str) {
-    let exercised = &mut lock(&cluster.history.inner).scheduling.exercised;
-    *exercised.entry(case).or_default() += 1;
 }
 
 fn send_syn(cluster: &Cluster, from: &Host) -> Attempt {

@@ -13,7 +13,10 @@ use swarm_model::{
     },
 };
 
-use super::super::operator::{insist, job, label, mount, send};
+use super::{
+    super::operator::{insist, job, label, mount, send},
+    exceptions::Exception,
+};
 use crate::{
     cluster::{
         Cluster, operator_requests::Edit, requests::Request,
@@ -97,9 +100,12 @@ impl Database {
     }
 
     /// One replica of a new image, whose updates have either order.
-    pub(super) fn spec(&self, env: &Env, name: &str) -> ServiceSpec {
+    pub(super) fn spec(&self, cluster: &Cluster, name: &str) -> ServiceSpec {
+        let env = &cluster.env;
         let image = format!("postgres:{}", env.below(1000));
         let mut spec = ServiceSpec::replicated(name, &image, 1);
+        let constraint = (lock(&cluster.history.inner).scheduling.promises.exclusion).constraint();
+        spec.task.placement.constraints.extend(constraint);
         if self.volumes == [PLAIN] {
             spec.task.container.args = vec!["postgres".to_owned()];
         }
@@ -145,6 +151,26 @@ pub(super) fn file(kind: FileKind, name: &str, data: Vec<u8>) -> Request {
 }
 
 pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let env = &cluster.env;
+    let excluded = env.pick(&cluster.hosts).filter(|_| env.chance(500));
+    let exceptions: Vec<Exception> =
+        (Exception::ALL.into_iter().filter(|_| env.chance(400))).collect();
+    {
+        let promises = &mut lock(&cluster.history.inner).scheduling.promises;
+        promises.exclusion.node = excluded.map(|host| host.node_id.clone());
+        (promises.data.scattered).extend(Exception::ALL.map(Exception::name));
+    }
+
+    for database in &DATABASES {
+        insist(cluster, database.spec(cluster, database.names[0]).into()).await?;
+    }
+    for exception in exceptions {
+        insist(cluster, exception.spec(1).into()).await?;
+    }
+    Box::pin(deploy_application(cluster)).await
+}
+
+async fn deploy_application(cluster: &Arc<Cluster>) -> Result<(), String> {
     insist(
         cluster,
         file(FileKind::Secret, SECRET, b"content 0.".into()),
@@ -174,14 +200,8 @@ pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
         target: SECRET.to_owned(),
         ..FileReference::default()
     });
-    let databases = DATABASES
-        .each_ref()
-        .map(|it| it.spec(&cluster.env, it.names[0]));
     let bystander = ServiceSpec::replicated(BYSTANDER, "web:1", 3);
-    for spec in databases
-        .into_iter()
-        .chain([migrate, app, backup, bystander])
-    {
+    for spec in [migrate, app, backup, bystander] {
         insist(cluster, spec.into()).await?;
     }
     Ok(())
@@ -236,7 +256,7 @@ pub(super) async fn repair(cluster: &Arc<Cluster>) -> Result<(), String> {
     }
     for database in &DATABASES {
         let name = database.name(cluster);
-        insist(cluster, database.spec(&cluster.env, name).into()).await?;
+        insist(cluster, database.spec(cluster, name).into()).await?;
     }
     Ok(())
 }
