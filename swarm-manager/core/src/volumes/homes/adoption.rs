@@ -7,11 +7,11 @@ use swarm_model::{
     error::{Code, ControlError},
     id::{NodeId, Random, TaskId},
     store::Draft,
-    types::{Node, OldCopy, Volume, VolumeData},
+    types::{Node, OldCopy, Service, Volume, VolumeData},
     volumes::{is_name, live_tasks},
 };
 
-use super::{hostname, with_new_home};
+use super::{hostname, meets_constraints, with_new_home};
 
 fn refused(text: String) -> ControlError {
     ControlError::new(Code::FailedPrecondition, text)
@@ -110,6 +110,44 @@ fn other_holders(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> BTreeSe
     others.cloned().collect()
 }
 
+/// The services that can run on no node together with one whose own copy is on `chosen`. No move
+/// could bring them that copy, so they would wait for it for ever.
+fn kept_apart(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> Vec<String> {
+    let fits = |service: &Service, node| meets_constraints(&service.serving_spec().task, node);
+    let owners = volume.other_copy(chosen).into_iter();
+    let owners = owners.flat_map(|copy| &copy.services);
+    let owners: Vec<&Service> = owners
+        .filter_map(|name| draft.service_by_name(name))
+        .filter(|owner| draft.node(chosen).is_some_and(|node| fits(owner, node)))
+        .collect();
+
+    let is_apart = |service: &&Service| {
+        let can_join =
+            |owner: &&Service| (draft.nodes()).any(|node| fits(owner, node) && fits(service, node));
+        !owners.iter().all(can_join)
+    };
+    let users = volume.users.iter();
+    let services = users.filter_map(|user| draft.service_by_name(&user.service));
+    let apart = services.filter(is_apart);
+    apart
+        .map(|service| service.spec.annotations.name.clone())
+        .collect()
+}
+
+fn check_adoptable(volume: &Volume) -> Result<(), ControlError> {
+    let name = &volume.name;
+    if !is_name(name) {
+        let text = format!("{name:?} is not the name of a volume");
+        return Err(ControlError::new(Code::InvalidArgument, text));
+    }
+    if volume.moving.is_some() {
+        return Err(refused(format!(
+            "volume {name} is moving: use `volume move --cancel {name}` first"
+        )));
+    }
+    Ok(())
+}
+
 fn adopted(
     draft: &Draft<'_>,
     name: &str,
@@ -121,15 +159,7 @@ fn adopted(
         name: name.into(),
         ..Volume::default()
     });
-    if !is_name(name) {
-        let text = format!("{name:?} is not the name of a volume");
-        return Err(ControlError::new(Code::InvalidArgument, text));
-    }
-    if before.moving.is_some() {
-        return Err(refused(format!(
-            "volume {name} is moving: use `volume move --cancel {name}` first"
-        )));
-    }
+    check_adoptable(&before)?;
     let host = hostname(draft, &node.id);
     let has_data =
         before.node == node.id && before.data != VolumeData::Missing && !before.is_unconfirmed();
@@ -144,6 +174,7 @@ fn adopted(
         return Ok(before);
     }
     let replaced = other_holders(draft, &before, &node.id);
+    let apart = kept_apart(draft, &before, &node.id);
     let is_refilled = is_empty && before.node == node.id && before.data == VolumeData::Missing;
     let mut volume = if has_data {
         before
@@ -158,6 +189,9 @@ fn adopted(
             ..with_new_home(draft, before, &node.id, rng)
         }
     };
+    for user in &mut volume.users {
+        user.is_newcomer |= apart.contains(&user.service);
+    }
     // A task that still runs there has the directory that was deleted.
     if is_refilled {
         volume.restored_at = Some(draft.index().saturating_add(1));

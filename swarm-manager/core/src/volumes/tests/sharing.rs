@@ -163,6 +163,24 @@ fn a_service_stays_with_its_own_copy_until_the_operator_chooses() {
 }
 
 #[test]
+fn services_that_constraints_keep_apart_both_run_whichever_copy_is_adopted() {
+    for chosen in ["n2", "n3"] {
+        let mut world = World::new();
+        let app = world.create(on("n2", sidecar("app")));
+        let worker = world.create(on("n3", sidecar("worker")));
+        world.wait(10);
+
+        world.adopt(chosen, false).unwrap();
+        world.wait(10);
+        assert_eq!(world.volume().hostname, chosen);
+        assert_eq!(
+            [world.places(&app), world.places(&worker)],
+            [["n2"], ["n3"]]
+        );
+    }
+}
+
+#[test]
 fn services_that_an_earlier_release_has_parted_keep_their_tasks_and_copies() {
     let (mut world, app) = World::with(sidecar("app"));
     let db = world.create(on("n3", database("db", "")));
