@@ -72,6 +72,12 @@ pub enum Sabotage {
     DivergenceUnreported,
     /// An agent starts a writer while another one's container still runs.
     WriterNotAwaited,
+    /// The leader takes a host whose agent has stopped for lost, although its kernel replies.
+    HostReplyIgnored,
+    /// An agent does not report the anonymous volume of a database.
+    ImageVolumeUnreported,
+    /// The leader forgets which checkpoint a home has confirmed, so an old disk passes for the data.
+    CheckpointForgotten,
     /// A prune takes every volume that no container mounts.
     IdleVolumePruned,
     /// A standby copy goes to a node that the service's constraints exclude.

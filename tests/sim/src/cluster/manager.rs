@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -27,7 +28,7 @@ use swarm_model::{
 
 use crate::{
     cluster::{Cluster, session::Session, state_machine::Observed, transport::Transport},
-    env::{Rng, lock, spawn, within},
+    env::{Rng, Sabotage, lock, spawn, within},
     invariants::one_leader,
     network::HostId,
     raft_types::{RaftId, TypeConfig},
@@ -36,6 +37,7 @@ use crate::{
 
 /// Takes the place of the leader's waits of several minutes, so that they end between two faults.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The consensus of a simulated manager.
 pub(crate) type RaftNode = swarm_manager_replica::RaftNode<SimPlatform>;
@@ -57,6 +59,18 @@ impl Platform for SimPlatform {
 
     fn random(&self) -> impl Random {
         Rng(&self.cluster.env)
+    }
+
+    async fn probe_host(&self, address: SocketAddr) -> bool {
+        let cluster = &self.cluster;
+        let reply = async {
+            let host = (cluster.hosts.iter()).find(|host| host.addr() == address.ip())?;
+            cluster.network.stream(self.host, host.id).await.ok()?;
+            host.is_powered().then_some(())?;
+            cluster.network.stream(host.id, self.host).await.ok()
+        };
+        let has_replied = within(PROBE_TIMEOUT, reply).await.flatten().is_some();
+        has_replied && cluster.env.sabotage != Some(Sabotage::HostReplyIgnored)
     }
 
     fn capacity(&self) -> Capacity {

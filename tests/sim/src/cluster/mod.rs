@@ -2,6 +2,7 @@
 //! and `requests` are the manager's side; `session`, `worker`, `volumes`, `ingress` and
 //! `supervisor` are the agent's.
 
+mod image_volume;
 pub(crate) mod ingress;
 pub(crate) mod manager;
 pub(crate) mod operator_requests;
@@ -318,6 +319,19 @@ impl Cluster {
             tasks.extend(lock(&host.worker).running_tasks().cloned());
         }
         tasks
+    }
+
+    /// A host with a container of the service.
+    pub(crate) fn host_running(&self, service: &str) -> Option<&Host> {
+        self.hosts.iter().find(|host| {
+            let worker = lock(&host.worker);
+            (worker.running_tasks()).any(|task| task.service_annotations.name == service)
+        })
+    }
+
+    /// Whether the host reaches no other.
+    pub(crate) fn is_isolated(&self, host: HostId) -> bool {
+        (0..self.hosts.len()).all(|other| other == host || !self.network.is_open(host, other))
     }
 
     /// Tasks that run on a node, whatever the managers believe.

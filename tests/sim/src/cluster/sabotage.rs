@@ -18,7 +18,7 @@ use crate::env::Sabotage;
 /// Changes a transaction that is about to be applied to the store.
 type Bug = fn(&mut Transaction, &Store);
 
-const BUGS: [(Sabotage, Bug); 20] = [
+const BUGS: [(Sabotage, Bug); 21] = [
     (Sabotage::AddressTwice, give_address_twice),
     (Sabotage::RemovalsForgotten, forget_removals),
     (Sabotage::ContentOverwritten, overwrite_content),
@@ -33,6 +33,7 @@ const BUGS: [(Sabotage, Bug); 20] = [
     (Sabotage::AutoIgnored, opt_out_of_auto),
     (Sabotage::StaleCopyPromoted, keep_copies_current),
     (Sabotage::DivergenceUnreported, forget_divergence),
+    (Sabotage::CheckpointForgotten, forget_checkpoints),
     (Sabotage::ConstraintIgnored, copy_to_excluded_nodes),
     (Sabotage::MoveCancelled, cancel_automatic_moves),
     (Sabotage::FailoverDelayed, delay_failovers),
@@ -269,6 +270,12 @@ fn forget_divergence(transaction: &mut Transaction, _store: &Store) {
     }
 }
 
+fn forget_checkpoints(transaction: &mut Transaction, _store: &Store) {
+    for volume in volumes(transaction) {
+        volume.confirmed_checkpoint = None;
+    }
+}
+
 fn copy_to_excluded_nodes(transaction: &mut Transaction, store: &Store) {
     for volume in volumes(transaction) {
         let user = volume.active_user();
@@ -291,24 +298,17 @@ fn copy_to_excluded_nodes(transaction: &mut Transaction, store: &Store) {
     }
 }
 
-/// Takes back the moves that `auto` begins, and returns their volumes.
-fn take_automatic_moves(transaction: &mut Transaction) -> impl Iterator<Item = &mut Volume> {
-    let moving = volumes(transaction).filter(|volume| volume.moves_unprompted());
-    moving.map(|volume| {
-        volume.moving = None;
-        volume
-    })
-}
-
 fn cancel_automatic_moves(transaction: &mut Transaction, _store: &Store) {
-    for volume in take_automatic_moves(transaction) {
+    for volume in volumes(transaction).filter(|volume| volume.moves_unprompted()) {
+        volume.moving = None;
         volume.retry.is_cancelled = true;
     }
 }
 
 fn postpone_automatic_moves(transaction: &mut Transaction, _store: &Store) {
     let next_year = transaction.now + Duration::from_hours(24 * 365);
-    for volume in take_automatic_moves(transaction) {
+    for volume in volumes(transaction).filter(|volume| volume.moves_unprompted()) {
+        volume.moving = None;
         volume.retry.not_before = next_year;
     }
 }

@@ -12,7 +12,9 @@ use swarm_model::{
 };
 
 use crate::{
-    cluster::{ingress::Ingress, sickness::Sickness, sleep::Sleepers, volumes::Volumes},
+    cluster::{
+        image_volume, ingress::Ingress, sickness::Sickness, sleep::Sleepers, volumes::Volumes,
+    },
     env::Env,
     invariants::promises::changes::MISSING,
 };
@@ -179,9 +181,12 @@ impl Worker {
                 Action::Rest => continue,
                 Action::Prepare | Action::Start | Action::Shutdown => {
                     let failure = self.sickness.failure(action);
-                    let outcome = env
-                        .chance(DONE)
-                        .then(|| failure.or_else(|| self.volumes.act(&task, action)));
+                    let outcome = env.chance(DONE).then(|| {
+                        failure.or_else(|| {
+                            self.volumes
+                                .act(&image_volume::with_anonymous_volume(&task), action)
+                        })
+                    });
                     let Some(outcome) = outcome.flatten() else {
                         continue;
                     };
@@ -191,12 +196,24 @@ impl Worker {
             if let Some((state, _message, conditions)) = conclude(action, outcome) {
                 env.trace(format_args!("task {} {}", id.short(), state.name()));
                 self.set(id, state, conditions, now);
+                if state == TaskState::Ready {
+                    self.describe_container(&task, env);
+                }
                 if state.is_terminal() {
-                    self.volumes.task_ended(&task);
+                    self.volumes
+                        .task_ended(&image_volume::with_anonymous_volume(&task));
                 }
             }
         }
         self.volumes.reap(|id| Some(self.local.get(id)?.state));
+    }
+
+    /// Adds the facts about a prepared container to the status that was just set.
+    fn describe_container(&mut self, task: &Task, env: &Env) {
+        let statuses = [&mut self.local, &mut self.outbox].into_iter();
+        for status in statuses.filter_map(|statuses| statuses.get_mut(&task.id)) {
+            status.container = image_volume::describe(task, env);
+        }
     }
 
     /// Lets the health of a running task become unknown, or known again.
@@ -240,6 +257,7 @@ impl Worker {
         let mut status = TaskStatus {
             timestamp,
             state,
+            container: self.local.get(&id).and_then(|last| last.container.clone()),
             ..TaskStatus::default()
         };
         status.set_conditions(conditions);

@@ -49,7 +49,7 @@ impl Content {
 }
 
 /// The directory that has a volume's name.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Directory {
     pub(crate) content: Content,
     pub(crate) stamp: Option<Stamp>,
@@ -232,6 +232,7 @@ impl VolumeDisk {
             | NodeStep::Measure
             | NodeStep::Copy { .. }
             | NodeStep::SetAsideUnused
+            | NodeStep::DeleteUnused
             | NodeStep::Compare(_) => {}
         }
     }

@@ -247,3 +247,21 @@ fn an_opt_out_that_is_ignored_is_found() {
     let message = "unlike in 0.6.0";
     assert_found(Feature::Mixed, Sabotage::OptOutIgnored, 0, message);
 }
+
+#[test]
+fn a_second_writer_of_a_share_beside_a_stopped_agent_is_found() {
+    let message = "x-share has two writers";
+    assert_found(Feature::Mixed, Sabotage::HostReplyIgnored, 0, message);
+}
+
+#[test]
+fn a_database_that_loses_the_volume_of_its_image_is_found() {
+    let message = "without the data of its image's VOLUME";
+    assert_found(Feature::Mixed, Sabotage::ImageVolumeUnreported, 0, message);
+}
+
+#[test]
+fn a_database_that_starts_from_an_old_disk_image_is_found() {
+    let message = "starts without the data";
+    assert_found(Feature::Mixed, Sabotage::CheckpointForgotten, 0, message);
+}

@@ -20,6 +20,8 @@ use crate::storage::volumes::{Mount, VolumeDisk, Writes};
 pub(crate) const QUIET: &str = "settings";
 /// A proxy, and its volume of the same kind. Any copy of that may be promoted.
 pub(crate) const PROXY: &str = "x-proxy";
+/// The database that has only its image's `VOLUME`.
+pub(crate) const UNMOUNTED: &str = "m-unmounted";
 
 /// An automatic promotion.
 #[derive(Debug)]
@@ -50,6 +52,10 @@ pub(crate) struct Ledger {
     promotions: Vec<Promotion>,
     /// By volume, the writes to the former home of an automatic promotion, until the operator accepts that.
     unreported: BTreeMap<String, Writes>,
+    /// The anonymous volume of the first task of [`UNMOUNTED`].
+    inherited: Option<String>,
+    /// The volumes whose latest writes a fault has destroyed. Their tasks must not start without them.
+    pub(crate) destroyed: BTreeSet<String>,
     /// The volumes of which several nodes have a copy by design.
     pub(crate) scattered: BTreeSet<&'static str>,
 }
@@ -210,7 +216,8 @@ impl Ledger {
             self.owed.remove(&name);
         }
         let set_aside = self.set_aside.iter().map(|it| (&it.0, &it.1));
-        for (name, owed) in self.owed.iter().chain(set_aside) {
+        let all = self.owed.iter().chain(set_aside);
+        for (name, owed) in all.filter(|(name, _)| !self.destroyed.contains(*name)) {
             let copies: Vec<&Writes> = disks.values().flat_map(|it| it.contents(name)).collect();
             let is_kept = |write| copies.iter().any(|copy| copy.contains(write));
             if !copies.iter().any(|copy| owed.is_subset(copy)) && !owed.iter().all(is_kept) {
@@ -228,7 +235,7 @@ impl Ledger {
     }
 
     fn check_start(
-        &self,
+        &mut self,
         store: &Store,
         node: &NodeId,
         disk: &VolumeDisk,
@@ -236,6 +243,14 @@ impl Ledger {
         count: Count<'_>,
     ) -> Result<(), String> {
         let name = &mount.volume;
+        if mount.service == UNMOUNTED {
+            let first = self.inherited.get_or_insert_with(|| name.clone());
+            if first != name {
+                return Err(format!(
+                    "{UNMOUNTED} starts without the data of its image's VOLUME"
+                ));
+            }
+        }
         let Some((owed, copy)) = self.owed.get(name).zip(disk.copies.get(name)) else {
             return Ok(());
         };

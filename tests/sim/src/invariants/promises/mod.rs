@@ -35,7 +35,8 @@ pub(crate) mod suspicions;
 mod updates;
 pub(crate) mod writers;
 
-use swarm_model::store::{Event, Store, Transaction};
+use swarm_model::store::{Event, Object, Store, Transaction};
+use swarm_model::types::Task;
 
 /// Counts a case that a run has exercised.
 type Count<'c> = &'c mut dyn FnMut(&'static str);
@@ -52,6 +53,7 @@ pub(crate) struct Promises {
     pub(crate) jobs: jobs::Runs,
     pub(crate) standby: standby::Copies,
     suspicions: suspicions::Suspicions,
+    pub(crate) writers: writers::ForeignWriters,
 }
 
 impl Promises {
@@ -67,6 +69,7 @@ impl Promises {
         if author == RESTORE {
             count("restores");
             self.data.forget_promotions();
+            self.writers.excuse(replaced_tasks(events));
             self.jobs.excuse_all(store);
             self.jobs.excuse_forgotten(events);
             return Ok(());
@@ -79,4 +82,16 @@ impl Promises {
         updates::check(store, events, count)?;
         changes::check(events, author, count)
     }
+}
+
+/// The tasks that an entry has changed or removed, as they were before it.
+fn replaced_tasks(events: &[Event]) -> impl Iterator<Item = &Task> {
+    events.iter().filter_map(|event| match event {
+        Event::Removed(Object::Task(task))
+        | Event::Updated {
+            old: Object::Task(task),
+            ..
+        } => Some(task),
+        Event::Created(_) | Event::Updated { .. } | Event::Removed(_) => None,
+    })
 }

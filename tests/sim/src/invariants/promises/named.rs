@@ -8,21 +8,12 @@ use swarm_model::{
 };
 
 /// The list that `status` prints.
-pub(super) fn problems(store: &Store, now: Timestamp) -> Vec<Problem> {
+pub(crate) fn problems(store: &Store, now: Timestamp) -> Vec<Problem> {
     let seen = Observations {
         nodes: store.nodes().cloned().collect(),
         ..Observations::default()
     };
     findings(store, &seen, now).problems
-}
-
-/// The command that `status` gives for a volume that is out of service.
-pub(crate) fn remedy_of(store: &Store, volume: &str, now: Timestamp) -> Option<String> {
-    let mut errors = problems(store, now)
-        .into_iter()
-        .filter(|problem| problem.is_error);
-    let found = errors.find(|problem| problem.object == "volume" && problem.name == volume);
-    found.map(|problem| problem.remedy)
 }
 
 pub(crate) fn check(store: &Store, now: Timestamp) -> Result<(), String> {

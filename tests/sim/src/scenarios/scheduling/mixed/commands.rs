@@ -10,7 +10,7 @@ use swarm_model::{
 
 use super::{
     super::{operator::send, stacks::deployment::Deployment},
-    exceptions::Exception,
+    optional::Optional,
     stack::{self, BACKUP, DATABASES, Database, MIGRATE, SECRET},
 };
 use crate::{
@@ -60,8 +60,8 @@ enum Command {
     Restore,
     /// A new release of the ordinary stack, whose idle service is scaled up or down.
     DeployOrdinary,
-    /// A new release of the services that have no home.
-    DeployExceptions,
+    /// A new release of the optional services.
+    DeployOptional,
 }
 
 const COMMANDS: [Command; 22] = [
@@ -86,7 +86,7 @@ const COMMANDS: [Command; 22] = [
     Command::Promote,
     Command::Restore,
     Command::DeployOrdinary,
-    Command::DeployExceptions,
+    Command::DeployOptional,
 ];
 
 struct Operator {
@@ -166,7 +166,7 @@ impl Operator {
                 spec.into()
             }
             Command::DeployOrdinary => return self.deploy_ordinary(),
-            Command::DeployExceptions => return self.deploy_exceptions(),
+            Command::DeployOptional => return self.deploy_optional(),
             Command::RollBack => edit(one_of(&[name, APP]), Edit::RollBack),
             Command::Scale => {
                 let replicas = env.below(database.max_replicas + 1);
@@ -259,12 +259,12 @@ impl Operator {
         specs.map(Request::from).collect()
     }
 
-    fn deploy_exceptions(&self) -> Vec<Request> {
+    fn deploy_optional(&self) -> Vec<Request> {
         let store = &lock(&self.cluster.history.inner).store;
-        let all = Exception::ALL.into_iter();
-        let deployed = all.filter(|exception| store.service_by_name(exception.name()).is_some());
+        let all = Optional::ALL.into_iter();
+        let deployed = all.filter(|service| store.service_by_name(service.name()).is_some());
         deployed
-            .map(|exception| exception.spec(self.number).into())
+            .map(|service| service.spec(self.number).into())
             .collect()
     }
 

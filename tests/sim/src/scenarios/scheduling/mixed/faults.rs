@@ -11,7 +11,7 @@ use super::{
 use crate::{
     cluster::{Cluster, requests::Request},
     env::{elapsed, lock, sleep},
-    invariants::promises::data::QUIET,
+    invariants::promises::{data::QUIET, writers::SHARE},
     network::HostId,
     runtime::SimJoinError,
     scenarios::nemesis,
@@ -21,7 +21,7 @@ use crate::{
 const PAUSE_MS: (u64, u64) = (1000, 7000);
 /// A short outage is long enough for the node to be down.
 const OUTAGE_MS: (u64, u64) = (3000, 9000);
-/// An outage in which a small volume fails over.
+/// An outage in which a small volume fails over, and a node without its agent is down.
 const FAILOVER: Duration = Duration::from_secs(18);
 /// The leaps of the clocks in a long outage. After a day, the copies that moves have sealed are deleted.
 const LONG: [Duration; 2] = [Duration::from_mins(6), Duration::from_hours(25)];
@@ -50,6 +50,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
             }
             0..3 => nemesis::isolate(&cluster, host, lasts),
             3 => nemesis::power_off(&cluster, host, lasts),
+            4 if env.chance(400) => {
+                let writer = cluster.host_running(SHARE).map_or(host, |writer| writer.id);
+                nemesis::kill_agent(&cluster, writer, FAILOVER)
+            }
             4 => nemesis::kill_agent(&cluster, host, lasts),
             5 if env.chance(500) => super::clones::boot(&cluster, host, lasts).await,
             5 => nemesis::kill(&cluster, cluster.leader().map_or(host, |it| it.host)),

@@ -3,12 +3,11 @@
 
 mod clones;
 mod commands;
-mod exceptions;
+mod endings;
 mod faults;
-mod lost_host;
+mod optional;
 mod ordinary;
 mod remedies;
-mod rest;
 mod sick_hosts;
 mod sleeper;
 mod stack;
@@ -25,19 +24,15 @@ use swarm_model::{
     id::NodeId,
     local_images::{is_spared, needed_in},
     store::Store,
-    types::{Availability, FileKind, Task},
+    types::Task,
 };
 
 use super::{
-    operator::{count, insist, poll, recovered},
+    operator::{poll, recovered},
     stacks::deployment::Deployment,
 };
 use crate::{
-    cluster::{
-        Cluster, ingress,
-        requests::{OFF_SITE, Request},
-        volumes,
-    },
+    cluster::{Cluster, ingress, volumes},
     env::{lock, sleep, spawn, start},
     invariants::{
         history::History,
@@ -75,7 +70,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
         .factor_first()
         .0?;
 
-    Box::pin(conclude(cluster)).await?;
+    Box::pin(endings::run(cluster)).await?;
     poll(cluster, "without faults", || check_holder(cluster)).await
 }
 
@@ -125,32 +120,6 @@ async fn check_placements(cluster: &Cluster) -> Result<(), String> {
         placeable::check(store, containers, &BTreeSet::new())
     })
     .await
-}
-
-/// Ends the run with one situation whose outcome other faults would blur.
-async fn conclude(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let has_backups = {
-        let store = &lock(&cluster.history.inner).store;
-        store.file_by_name(FileKind::Secret, OFF_SITE).is_some()
-    };
-    match cluster.env.below(8) {
-        0..2 if !has_backups => rest::run(cluster).await,
-        0..4 => drain(cluster).await,
-        _ => lost_host::run(cluster).await,
-    }
-}
-
-/// Drains the node of a container with a mount.
-async fn drain(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let mut containers = cluster.containers();
-    containers.retain(|task| !task.spec.container.mounts.is_empty());
-    let task = cluster.env.pick(&containers).ok_or("no mount")?;
-
-    let (node, availability) = (task.node.clone(), Availability::Drain);
-    insist(cluster, Request::SetAvailability { node, availability }).await?;
-    check_placements(cluster).await?;
-    count(cluster, "drains without faults");
-    Ok(())
 }
 
 /// Waits until a check of the committed state and of all running containers passes.
@@ -239,7 +208,17 @@ async fn watch_containers(cluster: Arc<Cluster>) {
             ..
         } = &mut history.scheduling;
         let mut count = |case| *exercised.entry(case).or_default() += 1;
+        for host in cluster
+            .hosts
+            .iter()
+            .filter(|host| cluster.is_isolated(host.id))
+        {
+            promises
+                .writers
+                .excuse(history.store.tasks_of_node(&host.node_id));
+        }
         let verdict = promises.jobs.check(&history.store, &jobs, &mut count);
-        history.record_verdict(verdict.and_then(|()| writers::check_containers(&writers)));
+        let verdict = verdict.and_then(|()| promises.writers.check(&history.store, &writers));
+        history.record_verdict(verdict);
     }
 }

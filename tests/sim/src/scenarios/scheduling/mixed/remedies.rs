@@ -6,17 +6,46 @@ use swarm_agent_core::volumes::adoption::Adoption;
 use swarm_model::{
     agent_call::{ReplyItem, VolumeCopy},
     requests::{BackupChange, VolumeChange, find_node},
-    types::{RestoreOrder, VolumeData},
+    types::{Availability, RestoreOrder, VolumeData},
 };
 
-use super::super::operator::{insist, send};
+use super::super::operator::{count, insist, poll, send};
 use crate::{
     cluster::{Cluster, Host, requests::Request, volumes},
     env::{lock, sleep},
+    invariants::promises::named,
     storage::volumes::VolumeDisk,
 };
 
 const CHOICE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The command that `status` gives for a volume or a service that is out of service.
+pub(super) fn advised(cluster: &Cluster, object: &str, name: &str) -> Option<String> {
+    let problems = named::problems(&lock(&cluster.history.inner).store, cluster.host(0).now());
+    let mut errors = problems.into_iter().filter(|problem| problem.is_error);
+    let found = errors.find(|problem| problem.object == object && problem.name == name);
+    found.map(|problem| problem.remedy)
+}
+
+/// Runs the command that `status` gives for a volume, if it has an error. That must end the error.
+pub(super) async fn end_wait(cluster: &Arc<Cluster>, volume: &str) -> Result<(), String> {
+    let Some(remedy) = advised(cluster, "volume", volume) else {
+        return Ok(());
+    };
+    run(cluster, &remedy).await?;
+
+    poll(
+        cluster,
+        &format!("`{remedy}` does not end the wait"),
+        || {
+            let next = advised(cluster, "volume", volume);
+            next.map_or(Ok(()), |next| Err(format!("`status` advises `{next}`")))
+        },
+    )
+    .await?;
+    count(cluster, "waits ended by a command");
+    Ok(())
+}
 
 /// Runs the remedy of a problem as a shell would.
 pub(super) async fn run(cluster: &Arc<Cluster>, remedy: &str) -> Result<(), String> {
@@ -33,10 +62,22 @@ pub(super) async fn run(cluster: &Arc<Cluster>, remedy: &str) -> Result<(), Stri
                 ..RestoreOrder::default()
             }),
         )),
+        ["swarm-manager", "node", "update", "drain", node] if flags == ["--availability"] => {
+            drain(cluster, node)
+        }
         _ => Err("it changes nothing".to_owned()),
     };
     let outcome = async { insist(cluster, request?).await }.await;
     outcome.map_err(|reason| format!("`{remedy}` does not end the wait: {reason}"))
+}
+
+fn drain(cluster: &Cluster, node: &str) -> Result<Request, String> {
+    let store = &lock(&cluster.history.inner).store;
+    let node = find_node(store, node).map_err(|error| error.to_string())?;
+    Ok(Request::SetAvailability {
+        node: node.id.clone(),
+        availability: Availability::Drain,
+    })
 }
 
 /// Decides as the Engine API does, which first asks the node for its copies.

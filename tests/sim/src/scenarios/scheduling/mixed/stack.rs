@@ -15,7 +15,7 @@ use swarm_model::{
 
 use super::{
     super::operator::{insist, job, label, mount, send},
-    exceptions::Exception,
+    optional::Optional,
 };
 use crate::{
     cluster::{
@@ -153,19 +153,18 @@ pub(super) fn file(kind: FileKind, name: &str, data: Vec<u8>) -> Request {
 pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
     let env = &cluster.env;
     let excluded = env.pick(&cluster.hosts).filter(|_| env.chance(500));
-    let exceptions: Vec<Exception> =
-        (Exception::ALL.into_iter().filter(|_| env.chance(400))).collect();
+    let optional: Vec<Optional> = (Optional::ALL.into_iter().filter(|_| env.chance(400))).collect();
     {
         let promises = &mut lock(&cluster.history.inner).scheduling.promises;
         promises.exclusion.node = excluded.map(|host| host.node_id.clone());
-        (promises.data.scattered).extend(Exception::ALL.map(Exception::name));
+        (promises.data.scattered).extend(Optional::ALL.map(Optional::name));
     }
 
     for database in &DATABASES {
         insist(cluster, database.spec(cluster, database.names[0]).into()).await?;
     }
-    for exception in exceptions {
-        insist(cluster, exception.spec(1).into()).await?;
+    for service in optional {
+        insist(cluster, service.spec(1).into()).await?;
     }
     Box::pin(deploy_application(cluster)).await
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use swarm_model::types::{NodeState, ServiceSpec, Task};
 
-use super::{
+use super::super::{
     super::operator::{count, eventually, insist, mount, poll, recovered},
     observe, remedies,
 };
@@ -15,7 +15,6 @@ use crate::{
     invariants::promises::{
         data::QUIET,
         failovers::{self, LIMIT, NEW_VOLUME_LIMIT},
-        named,
         opt_out::{self, NONE},
         placeable::{self, Shortfall},
     },
@@ -127,23 +126,9 @@ fn shortfalls(cluster: &Cluster) -> Vec<Shortfall> {
 async fn end_waits(cluster: &Arc<Cluster>) -> Result<(), String> {
     let waiting = shortfalls(cluster).into_iter();
     let awaited: BTreeSet<String> = waiting.flat_map(|shortfall| shortfall.volumes).collect();
-    let remedy_of = |name: &str| {
-        let store = &lock(&cluster.history.inner).store;
-        named::remedy_of(store, name, cluster.host(0).now())
-    };
 
     for name in &awaited {
-        let Some(remedy) = remedy_of(name) else {
-            continue;
-        };
-        remedies::run(cluster, &remedy).await?;
-        poll(
-            cluster,
-            &format!("`{remedy}` does not end the wait"),
-            || remedy_of(name).map_or(Ok(()), |next| Err(format!("`status` advises `{next}`"))),
-        )
-        .await?;
-        count(cluster, "waits ended by a command");
+        remedies::end_wait(cluster, name).await?;
     }
     if awaited.contains(NONE) {
         nemesis::let_time_pass(cluster, opt_out::WAIT);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use swarm_model::{labels::volume::STANDBY, types::ServiceSpec};
 
-use super::super::operator::{count, insist};
+use super::super::super::operator::{count, insist};
 use crate::{
     cluster::Cluster,
     env::{elapsed, lock, sleep},

@@ -1,18 +1,20 @@
-//! The services whose mounts the default policy holds at no home. Each run has some of them.
+//! The services of which each run has some: the exceptions from the default policy, and a database
+//! without a mount.
 
 use swarm_model::{
     labels::volume::POLICY,
-    types::{BindMount, Mount, MountKind, ServiceSpec, UpdateConfig, UpdateOrder},
+    types::{BindMount, MountKind, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount},
 };
 
 use super::super::operator::{label, mount, replicas};
 use crate::invariants::promises::{
-    data::PROXY,
+    data::{PROXY, UNMOUNTED},
     opt_out::{CACHE, NONE},
+    writers::SHARE,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Exception {
+pub(super) enum Optional {
     Proxy,
     Logs,
     /// Two replicas with one name for their volumes.
@@ -21,16 +23,22 @@ pub(super) enum Exception {
     PolicyCache,
     /// A known database with a bind mount.
     BindMount,
+    /// A known database on NFS.
+    Share,
+    /// A known database with its image's `VOLUME`.
+    ImageVolume,
 }
 
-impl Exception {
-    pub(super) const ALL: [Self; 6] = [
+impl Optional {
+    pub(super) const ALL: [Self; 8] = [
         Self::Proxy,
         Self::Logs,
         Self::Replicas,
         Self::PolicyNone,
         Self::PolicyCache,
         Self::BindMount,
+        Self::Share,
+        Self::ImageVolume,
     ];
 
     /// The name of the service, and of its volume.
@@ -42,6 +50,8 @@ impl Exception {
             Self::PolicyNone => NONE,
             Self::PolicyCache => CACHE,
             Self::BindMount => "x-bind",
+            Self::Share => SHARE,
+            Self::ImageVolume => UNMOUNTED,
         }
     }
 
@@ -61,20 +71,32 @@ impl Exception {
             Self::Replicas => spec.mode = replicas(2),
             Self::PolicyNone => label(&mut spec, POLICY, "none"),
             Self::PolicyCache => label(&mut spec, POLICY, "cache"),
-            Self::BindMount => {
-                spec.task.container.args = vec!["postgres".to_owned()];
-                data = bind_mount(data);
-            }
+            Self::BindMount => data.kind = bind_mount(),
+            Self::Share => data.kind = share(),
+            Self::ImageVolume => return spec,
+        }
+        if matches!(self, Self::BindMount | Self::Share) {
+            spec.task.container.args = vec!["postgres".to_owned()];
         }
         spec.task.container.mounts.push(data);
         spec
     }
 }
 
-fn bind_mount(mount: Mount) -> Mount {
-    let kind = MountKind::Bind(BindMount {
+fn bind_mount() -> MountKind {
+    MountKind::Bind(BindMount {
         source: "/srv/postgres".to_owned(),
         ..BindMount::default()
-    });
-    Mount { kind, ..mount }
+    })
+}
+
+fn share() -> MountKind {
+    let options = [("type", "nfs"), ("device", ":/exports/postgres")];
+    MountKind::Volume(VolumeMount {
+        source: SHARE.to_owned(),
+        options: options
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+        ..VolumeMount::default()
+    })
 }
