@@ -23,6 +23,18 @@ pub(crate) fn is_due(task: &Task, disks: &BTreeMap<&NodeId, &VolumeDisk>) -> boo
     service == BYSTANDER || (service.starts_with(EXCEPTION) && service != NONE)
 }
 
+/// Checks that the managers know a copy to be current if it is. After a restore of the swarm that takes
+/// another cycle, which failed ones may delay.
+pub(crate) fn check_copy_is_known(
+    store: &Store,
+    disks: &BTreeMap<&NodeId, &VolumeDisk>,
+) -> Result<(), String> {
+    let is_unknown = store.volume(QUIET).is_some_and(|volume| {
+        volume.current_copy().is_none() && has_current_copy(&volume.node, disks)
+    });
+    (!is_unknown).ok_or_else(|| format!("the current copy of volume {QUIET} counts as stale"))
+}
+
 fn has_current_copy(home: &NodeId, disks: &BTreeMap<&NodeId, &VolumeDisk>) -> bool {
     let Some(own) = disks.get(home).and_then(|disk| disk.copies.get(QUIET)) else {
         return false;

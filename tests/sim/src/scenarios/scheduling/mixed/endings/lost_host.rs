@@ -22,15 +22,18 @@ use crate::{
 };
 
 const TICK: Duration = Duration::from_millis(50);
-/// The time in which the leader learns of a copy that is on a disk.
-const REPORT_TIME: Duration = Duration::from_secs(1);
 /// The service that is created during the outage, and its volume.
 const NEWCOMER: &str = "m-newcomer";
 
 pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
+    poll(cluster, "without faults", || {
+        volumes::with_disks(cluster, |disks| {
+            failovers::check_copy_is_known(&lock(&cluster.history.inner).store, disks)
+        })
+    })
+    .await?;
     let host = choose_host(cluster)?;
     let due = due_tasks(cluster, host);
-    sleep(REPORT_TIME).await;
     let stranded = (lock(&host.worker).volumes.disk.copies.keys().cloned()).collect();
 
     (cluster.env).trace(format_args!("FAULT host {} is lost", host.id));
