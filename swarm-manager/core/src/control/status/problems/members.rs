@@ -5,7 +5,7 @@ use alloc::{collections::BTreeMap, format, vec::Vec};
 
 use swarm_model::{
     id::NodeId,
-    requests::{Problem, ProblemKind},
+    requests::{Problem, ProblemKind, node_argument},
     store::{Draft, Store},
     time::Timestamp,
     types::{Service, Task, Volume},
@@ -47,6 +47,7 @@ pub(super) fn problem(store: &Store, service: &Service, now: Timestamp) -> Optio
         .find_map(|volumes| {
             let volume = volumes.last().filter(|it| it.moving.is_none())?;
             let target = best_node(&draft, service, volume).filter(|it| !homes.contains_key(it))?;
+            let node = node_argument(store, store.node(&target)?);
             let (home, target) = (&volume.hostname, hostname(&draft, &target));
             let subject = [
                 "service",
@@ -61,10 +62,7 @@ pub(super) fn problem(store: &Store, service: &Service, now: Timestamp) -> Optio
                 .because(format!(
                     "each stays with its volume, and they fail together with {home}"
                 ))
-                .then(format!(
-                    "swarm-manager volume move {} {target}",
-                    volume.name
-                ));
+                .then(format!("swarm-manager volume move {} {node}", volume.name));
             Some(problem)
         })
 }

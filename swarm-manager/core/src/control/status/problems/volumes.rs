@@ -68,7 +68,8 @@ fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem>
     } else if holder.status.state == NodeState::Down {
         Some(old.because(format!("{host} is down")))
     } else if holder.spec.availability == Availability::Drain && record.node == holder.id {
-        let remedy = format!("swarm-manager node update --availability active {host}");
+        let node = node_argument(store, holder);
+        let remedy = format!("swarm-manager node update --availability active {node}");
         Some(old.because(format!("{host} is drained")).then(remedy))
     } else if second.is_some_and(|it| it + GRACE < now) {
         Some(old.because(
