@@ -9,7 +9,7 @@ use swarm_model::{
     store::{Draft, Store},
     time::Timestamp,
     types::{Mount, MountKind, Node, Service, Task, TaskState, Volume, VolumeData, VolumePolicy},
-    volumes::{image_volume, is_volatile, mounted, policy_of, prototype},
+    volumes::{image_volume, is_volatile, mounted, policy_of, prototype, put_mount},
 };
 
 use crate::volumes::{backups::records, hostname};
@@ -29,6 +29,14 @@ pub(super) fn uncovered(store: &Store) -> Vec<UncoveredMount> {
         let tasks = store.tasks_of_service(&service.id);
         let running = tasks.filter(|it| it.is_wanted() && it.status.state == TaskState::Running);
         for task in running.chain([&next]) {
+            if let Some(status) = image_volume(task).and(task.status.container.as_ref()) {
+                add(
+                    &status.image_volume_path,
+                    "an anonymous volume of the image".into(),
+                );
+            }
+
+            let task = &with_all_mounts(task);
             let mounts = task.spec.container.mounts.iter().enumerate();
             for (index, mount) in mounts {
                 if mount.read_only && !is_unsaved_volume(store, task, index, mount) {
@@ -48,15 +56,18 @@ pub(super) fn uncovered(store: &Store) -> Vec<UncoveredMount> {
                     add(&mount.target, reason);
                 }
             }
-            if let Some(status) = image_volume(task).and(task.status.container.as_ref()) {
-                add(
-                    &status.image_volume_path,
-                    "an anonymous volume of the image".into(),
-                );
-            }
         }
     }
     found.into_iter().collect()
+}
+
+/// The task with its inherited volumes in its specification, because they are saved like named ones.
+fn with_all_mounts(task: &Task) -> Task {
+    let mut task = task.clone();
+    for mount in core::mem::take(&mut task.inherited_volumes) {
+        put_mount(&mut task.spec.container, mount);
+    }
+    task
 }
 
 /// Whether a mount is a named local volume of which no copy is saved. One that tasks only read was

@@ -23,7 +23,7 @@ impl World {
         (world, service)
     }
 
-    fn report_anonymous(&mut self, service: &ServiceId, program_kind: ProgramKind) {
+    pub(crate) fn report_anonymous(&mut self, service: &ServiceId, program_kind: ProgramKind) {
         let tasks: Vec<Task> = self.cluster.running(service).into_iter().cloned().collect();
         for task in tasks {
             let disk = self.disks.entry((task.node.clone(), name(task.slot)));

@@ -250,6 +250,17 @@ fn a_volume_that_replicas_only_read_is_listed_unless_its_writers_copy_is_saved()
 }
 
 #[test]
+fn the_anonymous_volume_of_a_database_is_saved_like_a_named_one() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    let cache = world.create(service_spec("cache", 1));
+    world.report_anonymous(&cache, swarm_model::types::ProgramKind::MemoryStore);
+
+    let name = format!("{:064x}", 1);
+    assert!(world.run_with(false, |_, _| {}).contains(&name));
+    assert_eq!(world.report().uncovered, []);
+}
+
+#[test]
 fn the_secret_is_refused_if_it_is_faulty_a_second_one_or_mounted() {
     let mut world = World::new();
     let with = |name: &str, value: &str| {
