@@ -148,8 +148,7 @@ fn is_moving(context: Context<'_>, slot: &Slot<'_>) -> bool {
 /// Whether the replacement on another node may run at the same time. Volumes and directories may be
 /// the same on all nodes.
 fn may_run_beside(task: &Task) -> bool {
-    let mut mounts = task.spec.container.mounts.iter();
-    mounts.all(|mount| {
+    task.mounts().all(|mount| {
         mount.read_only
             || match &mount.kind {
                 MountKind::Tmpfs(_) => true,
