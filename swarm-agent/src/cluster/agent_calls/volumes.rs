@@ -7,7 +7,7 @@ use swarm_model::agent_call::{ReplyItem, VolumeCopy, VolumePass};
 use swarm_proto::client::ReplySender;
 use tokio::task::spawn_blocking;
 
-/// The named volumes, or only one of them without its size, and then its standby copy.
+/// The named and the inherited volumes, or only one of them without its size, and then its standby copy.
 pub(super) async fn list(
     executor: &dyn Executor,
     disk: VolumeDisk,
@@ -16,7 +16,10 @@ pub(super) async fn list(
     let mut volumes = executor.volumes().await?;
     volumes.retain(|volume| match &name {
         Some(name) => volume.name == *name,
-        None => !volume.labels.contains_key(ANONYMOUS),
+        None => {
+            !volume.labels.contains_key(ANONYMOUS)
+                || matches!(disk.stamp(&volume.name), Ok(Some(_)))
+        }
     });
     if let Some(name) = name.as_ref().filter(|_| volumes.is_empty()) {
         volumes.extend(executor.plugin_volumes().and_then(|it| it.recorded(name)));

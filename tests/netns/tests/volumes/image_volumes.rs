@@ -43,7 +43,8 @@ fn until_all_are_deleted(swarm: &Swarm) {
     swarm.run("service rm db").unwrap();
     wait::until("no volume", CONVERGE_TIMEOUT, || {
         let all = swarm.run("volume ls --all-nodes --quiet")?;
-        ensure!(all.is_empty(), "{all}");
+        let on_disks = [listed(swarm, 1), listed(swarm, 2)].concat();
+        ensure!(all.is_empty() && on_disks.is_empty(), "{all} {on_disks:?}");
         Ok(())
     })
     .unwrap();
@@ -71,6 +72,7 @@ fn a_database_keeps_its_rows_through_updates_a_prune_and_a_drain_until_it_is_rem
     swarm.run("node update --availability=drain host2").unwrap();
     until_home(&swarm, &names[0], 1, "ready");
     assert_eq!(rows_on(&swarm, 1), "1");
+    until_prints(swarm.manager(), "volume ls --all-nodes", "sealed");
     until_all_are_deleted(&swarm);
 }
 
