@@ -92,7 +92,7 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
         }
         VolumeFact::Outdated => {
             let text = format!(
-                "has older data on {home} than its tasks have written, as after the restore of a disk image: bring the newer disk back, or go on with the older data by `volume adopt {name} {home}`"
+                "has older data on {home} than its tasks have written, as after the restore of a disk image: bring the newer disk back, or choose a copy with `volume adopt {name} NODE`"
             );
             (VolumeData::Missing, Some(text))
         }

@@ -166,7 +166,8 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
     }
     let name = &volume.name;
     let condition = format!("if the data on {} is gone", volume.hostname);
-    if volume.snapshot().is_some() && settings(store).is_some() {
+    // An old disk image may still be newer than the last snapshot.
+    if volume.snapshot().is_some() && settings(store).is_some() && !volume.is_outdated {
         return Some(format!(
             "swarm-manager volume restore --force {name}   # {condition}"
         ));
@@ -177,8 +178,11 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
         home.filter(|home| volume.is_outdated && home.status.state != NodeState::Down)
     {
         let home = node_argument(store, home);
+        let other = volume
+            .snapshot()
+            .map_or("", |_| "; `backup ls` shows whether a snapshot is newer");
         return Some(format!(
-            "swarm-manager volume adopt {name} {home}   # to go on with the older data"
+            "swarm-manager volume adopt {name} {home}   # to go on with the older data{other}"
         ));
     }
 
