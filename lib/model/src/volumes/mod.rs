@@ -20,7 +20,9 @@ pub use mounts::{
 pub use program::{kind_of_command, kind_of_task, tunes_image_command};
 pub use report::{VolumeFact, VolumeReport};
 pub use shrinkage::shrinkage;
-pub use uncovered::{image_volume, is_host_directory, is_stateless, is_volatile, local_data};
+pub use uncovered::{
+    has_local_device, image_volume, is_host_directory, is_stateless, is_volatile, local_data,
+};
 pub use user::{replaced_by, user_of};
 pub use warnings::{
     of_copies as copies_warning, of_node as node_warnings, of_task as task_warnings,

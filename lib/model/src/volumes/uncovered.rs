@@ -43,8 +43,8 @@ pub fn is_host_directory(path: &str) -> bool {
     !is_volatile(path) && !is_socket
 }
 
-/// The device of a share begins with `:`, `//` or a host.
-fn has_local_device(volume: &VolumeMount) -> bool {
+/// Whether a volume's options name a device of the node. That of a share begins with `:`, `//` or a host.
+pub fn has_local_device(volume: &VolumeMount) -> bool {
     let option = |name| volume.options.get(name).map_or("", String::as_str);
     let (device, is_shared) = (
         option("device"),

@@ -32,4 +32,5 @@ pub(crate) use homes::{
     discard_inherited, epoch_at, follow_service, has_places, has_replaced_data, hold, home_of,
     hostname, install_older_copy, instance_nodes, is_at_home, is_exclusive, issue_checkpoints,
     may_still_write, meets_constraints, note_placed, places, promote, returning, take_report,
+    writes_to_share,
 };

@@ -1,6 +1,6 @@
 //! The hold of a restored swarm. It may be a rehearsal beside the swarm that made the backup, so it
-//! leaves the ingress addresses, the cron jobs and the off-site store to that one. A recovery from
-//! that store also holds the tasks that lack their data.
+//! leaves the ingress addresses, the cron jobs, the shares with a single writer and the off-site store
+//! to that one. A recovery from that store also holds the tasks that lack their data.
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -10,11 +10,11 @@ use swarm_model::{
     store::{Draft, Store},
     time::Timestamp,
     types::{BackupPhase, Backups, Condition, ConditionKind, NodeState, Recovery, Task, Volume},
-    volumes::mounted,
+    volumes::{mounted, prototype},
 };
 
 use super::{records, restores::is_fetchable, settings};
-use crate::volumes::epoch_at;
+use crate::volumes::{epoch_at, writes_to_share};
 
 /// The records of a swarm that is restored from the state in `store`.
 pub(crate) fn hold_restored(store: &Store, now: Timestamp) -> Backups {
@@ -40,7 +40,11 @@ fn has_something_to_hold(store: &Store) -> bool {
         .map(|cluster| &cluster.spec.annotations.labels);
     let mut all = labels.into_iter().flat_map(addresses).flatten();
 
+    let draft = Draft::new(store, Timestamp::default());
     all.next().is_some()
+        || store
+            .services()
+            .any(|service| writes_to_share(&draft, &prototype(service, 1)))
         || settings(store).is_some()
         || store.services().any(|service| service.cron.is_some())
 }
@@ -104,7 +108,9 @@ fn reason(draft: &Draft<'_>, backups: &Backups, task: &Task) -> Option<Condition
         .is_some_and(|it| it.cron.is_some());
     match &backups.recovery {
         Some(it) if !it.is_resumed => return waits("waiting for `restore --resume`"),
-        Some(_) if is_cron => return waits("waiting for `restore --finish`"),
+        Some(_) if is_cron || writes_to_share(draft, task) => {
+            return waits("waiting for `restore --finish`");
+        }
         Some(_) | None => {}
     }
     if task.spec.local_image.is_some() && backups.images.iter().any(|it| it.is_awaited) {

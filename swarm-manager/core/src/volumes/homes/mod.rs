@@ -65,7 +65,7 @@ pub(crate) use placement::{Place, has_places, places, required_homes, returning}
 pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
 pub(crate) use search::{conclude_searches, is_searched};
-pub(crate) use shared_storage::may_still_write;
+pub(crate) use shared_storage::{may_still_write, writes_to_share};
 pub(crate) use users::follow_service;
 pub(crate) use writers::{instance_nodes, is_exclusive};
 

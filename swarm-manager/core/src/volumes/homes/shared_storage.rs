@@ -11,7 +11,7 @@ use swarm_model::{
         Availability, Condition, ConditionKind, Mount, MountKind, Node, NodeState, ServiceMode,
         Task, TaskState, VolumeData, VolumePolicy,
     },
-    volumes::{is_host_directory, policy_of},
+    volumes::{has_local_device, is_host_directory, policy_of},
 };
 
 use super::hostname;
@@ -32,23 +32,45 @@ fn shared_source<'m>(draft: &Draft<'_>, mount: &'m Mount) -> Option<&'m str> {
     (is_shared && !mount.read_only).then_some(source)
 }
 
-/// The target of the first such mount to which only the task's slot writes.
-fn guarded_target<'t>(draft: &Draft<'_>, task: &'t Task) -> Option<&'t str> {
-    let service = draft.service(&task.service)?;
-    let ServiceMode::Replicated { replicas } = service.spec.mode else {
-        return None;
+/// Whether the mount is of such storage, and only the task's slot writes to it.
+fn is_guarded(draft: &Draft<'_>, task: &Task, mount: &Mount) -> bool {
+    let Some((source, service)) = shared_source(draft, mount).zip(draft.service(&task.service))
+    else {
+        return false;
     };
-    let mut mounts = task.spec.container.mounts.iter();
-    let mount = mounts.find(|mount| {
-        let source = shared_source(draft, mount);
-        source.is_some_and(|source| replicas <= 1 || source.contains(".Task.Slot"))
-    })?;
+    let ServiceMode::Replicated { replicas } = service.spec.mode else {
+        return false;
+    };
 
     let labels = &service.spec.annotations.labels;
     let has_opted_out = policy_of(draft, service) < VolumePolicy::Auto
         || has_many_writers(labels) == Some(true)
         || matches!(node_wait::wait(labels), Ok(Some(_)));
-    (!has_opted_out).then_some(&mount.target)
+    (replicas <= 1 || source.contains(".Task.Slot")) && !has_opted_out
+}
+
+/// The target of the first such mount.
+fn guarded_target<'t>(draft: &Draft<'_>, task: &'t Task) -> Option<&'t str> {
+    let mut mounts = task.spec.container.mounts.iter();
+    let mount = mounts.find(|mount| is_guarded(draft, task, mount))?;
+    Some(&mount.target)
+}
+
+/// Whether the task is the single writer of storage that is known to be on the network, so that the
+/// rehearsal of a restore would write beside production.
+pub(crate) fn writes_to_share(draft: &Draft<'_>, task: &Task) -> bool {
+    let has_network_binds = || {
+        let tasks = draft.tasks_of_service(&task.service);
+        let mut containers = tasks.filter_map(|task| task.status.container.as_ref());
+        containers.any(|container| container.has_network_binds)
+    };
+    let is_remote = |mount: &Mount| match &mount.kind {
+        MountKind::Volume(volume) => !has_local_device(volume),
+        MountKind::Bind(_) => has_network_binds(),
+        MountKind::Tmpfs(_) => false,
+    };
+    let mut mounts = task.spec.container.mounts.iter();
+    mounts.any(|mount| is_guarded(draft, task, mount) && is_remote(mount))
 }
 
 /// Whether containers may run on the node that no agent will stop.

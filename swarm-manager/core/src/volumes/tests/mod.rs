@@ -95,6 +95,17 @@ fn start_first(mut spec: ServiceSpec) -> ServiceSpec {
     spec
 }
 
+/// A service whose volume is an NFS share.
+pub(crate) fn on_share(mut spec: ServiceSpec) -> ServiceSpec {
+    if let MountKind::Volume(volume) = &mut spec.task.container.mounts[0].kind {
+        let options = [("type", "nfs"), ("device", ":/rows")];
+        volume.options = options
+            .map(|(key, value)| (key.into(), value.into()))
+            .into();
+    }
+    spec
+}
+
 pub(crate) fn consenting(mut spec: ServiceSpec) -> ServiceSpec {
     spec.annotations
         .labels

@@ -9,17 +9,6 @@ use swarm_model::{
 use super::*;
 use crate::leader::{Left, SessionId};
 
-/// A service whose volume is an NFS share.
-fn on_share(mut spec: ServiceSpec) -> ServiceSpec {
-    if let MountKind::Volume(volume) = &mut spec.task.container.mounts[0].kind {
-        let options = [("type", "nfs"), ("device", ":/rows")];
-        volume.options = options
-            .map(|(key, value)| (key.into(), value.into()))
-            .into();
-    }
-    spec
-}
-
 fn labelled(mut spec: ServiceSpec, label: &str, value: &str) -> ServiceSpec {
     spec.annotations.labels.insert(label.into(), value.into());
     spec

@@ -111,6 +111,19 @@ fn a_restore_from_a_file_is_held_until_a_former_node_rejoins_or_the_operator_fin
 }
 
 #[test]
+fn the_single_writer_of_a_share_waits_for_the_end_of_the_hold() {
+    let mut world = World::new();
+    let db = world.create(crate::volumes::tests::on_share(database("db", "")));
+    world.restore_file();
+    world.wait(400);
+    assert_eq!(world.errors(&db), ["waiting for `restore --finish`"]);
+
+    world.request(&BackupChange::Finish).unwrap();
+    world.wait(10);
+    assert_eq!(world.places(&db), ["n4"]);
+}
+
+#[test]
 fn a_former_holder_that_rejoins_has_the_address_all_along() {
     let (mut world, _) = World::with(database("db", ""));
     world.add_ingress_address();
