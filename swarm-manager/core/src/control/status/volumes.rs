@@ -6,7 +6,7 @@ use swarm_model::{
     requests::node_argument,
     store::Store,
     time::Timestamp,
-    types::{Condition, ConditionKind, Node, Task, Volume},
+    types::{Condition, ConditionKind, Node, NodeState, Task, Volume},
     volumes::{mounted, node_warnings, task_warnings},
 };
 
@@ -43,7 +43,12 @@ pub(super) fn promotion(
     if volume.other_copy(&standby.copy_node).is_some() {
         return None;
     }
-    let host = node_argument(store, store.node(&standby.copy_node)?);
+    let holder = store.node(&standby.copy_node)?;
+    // After a move to the standby's node, the copy is lost together with the home.
+    if holder.id == volume.node && holder.status.state == NodeState::Down {
+        return None;
+    }
+    let host = node_argument(store, holder);
     let age = standby.copy.as_ref()?.age(now);
     // The managers refuse even a forced promotion on a home that has its data again.
     let force = if volume.node == standby.copy_node {

@@ -193,6 +193,19 @@ fn no_promotion_is_advised_that_the_homes_return_would_not_stop() {
 }
 
 #[test]
+fn no_promotion_is_advised_of_a_copy_on_the_lost_home() {
+    let (mut world, _) = World::with_standby();
+    world.change(&VolumeChange::Move("n1".into())).unwrap();
+    assert_eq!(world.standby().copy_node, world.volume().node);
+
+    world.lose("n1");
+    assert_eq!(
+        world.remedy().unwrap(),
+        "swarm-manager volume adopt data n2   # if the data on n1 is gone"
+    );
+}
+
+#[test]
 fn a_copy_stays_until_a_new_target_has_one_and_outlives_its_service() {
     let (mut world, db) = World::with_standby();
     let first = world.standby().copy_node;
