@@ -20,7 +20,7 @@ fn found(sabotage: Sabotage, first: u64) -> String {
 /// member that never catches up.
 #[test]
 fn a_vote_that_is_not_synced_breaks_an_invariant() {
-    found(Sabotage::VoteNotSynced, 9);
+    found(Sabotage::VoteNotSynced, 13);
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn an_address_given_twice_breaks_an_invariant() {
 
 #[test]
 fn accepting_messages_of_a_removed_node_breaks_an_invariant() {
-    let violation = found(Sabotage::RemovalsForgotten, 12);
+    let violation = found(Sabotage::RemovalsForgotten, 29);
     assert!(violation.contains("which was removed at"), "{violation}");
 }
 
@@ -82,17 +82,17 @@ fn a_last_pass_that_does_not_wait_for_the_seal_leaves_two_writable_copies() {
 
 #[test]
 fn reports_without_their_epoch_lose_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::EpochNotReported, 3, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::EpochNotReported, 4, "has lost acknowledged");
 }
 
 #[test]
 fn a_target_that_reports_before_it_syncs_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::CopyNotSynced, 5, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::CopyNotSynced, 6, "has lost acknowledged");
 }
 
 #[test]
 fn a_target_that_takes_a_stream_of_a_finished_epoch_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::OldStreamTaken, 15, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::OldStreamTaken, 55, "has lost acknowledged");
 }
 
 /// Searches for a violation with this text, from a seed that has found it soon.
@@ -183,7 +183,7 @@ fn the_promotion_of_a_stale_copy_is_found() {
     assert_found(
         Feature::Mixed,
         Sabotage::StaleCopyPromoted,
-        0,
+        2,
         "fails over to a stale copy",
     );
 }
@@ -191,77 +191,77 @@ fn the_promotion_of_a_stale_copy_is_found() {
 #[test]
 fn a_failover_whose_missing_writes_are_not_reported_is_found() {
     let message = "has failed over without writes";
-    assert_found(Feature::Mixed, Sabotage::DivergenceUnreported, 0, message);
+    assert_found(Feature::Mixed, Sabotage::DivergenceUnreported, 23, message);
 }
 
 #[test]
 fn a_writer_that_starts_beside_its_predecessor_is_found() {
     let message = "has two writers";
-    assert_found(Feature::Mixed, Sabotage::WriterNotAwaited, 0, message);
+    assert_found(Feature::Mixed, Sabotage::WriterNotAwaited, 5, message);
 }
 
 #[test]
 fn a_prune_that_takes_the_volume_of_an_idle_service_is_found() {
     let message = "no disk has the writes";
-    assert_found(Feature::Mixed, Sabotage::IdleVolumePruned, 0, message);
+    assert_found(Feature::Mixed, Sabotage::IdleVolumePruned, 13, message);
 }
 
 #[test]
 fn a_copy_on_an_excluded_node_is_found() {
     let message = "that its constraints exclude";
-    assert_found(Feature::Mixed, Sabotage::ConstraintIgnored, 0, message);
+    assert_found(Feature::Mixed, Sabotage::ConstraintIgnored, 1, message);
 }
 
 #[test]
 fn a_task_that_waits_for_data_on_a_healthy_node_is_found() {
     let message = "lacks a task that Docker would run";
-    assert_found(Feature::Mixed, Sabotage::MoveCancelled, 0, message);
+    assert_found(Feature::Mixed, Sabotage::MoveCancelled, 3, message);
 }
 
 #[test]
 fn a_failover_that_is_a_second_late_is_found() {
     let message = "waits too long for a lost host";
-    assert_found(Feature::Mixed, Sabotage::FailoverDelayed, 0, message);
+    assert_found(Feature::Mixed, Sabotage::FailoverDelayed, 5, message);
 }
 
 #[test]
 fn a_drain_that_never_ends_is_found() {
     let message = "stays on a drained node";
-    assert_found(Feature::Mixed, Sabotage::MovePostponed, 0, message);
+    assert_found(Feature::Mixed, Sabotage::MovePostponed, 3, message);
 }
 
 #[test]
 fn a_command_that_does_not_end_its_wait_is_found() {
     let message = "does not end the wait";
-    assert_found(Feature::Mixed, Sabotage::EmptyFlagIgnored, 0, message);
+    assert_found(Feature::Mixed, Sabotage::EmptyFlagIgnored, 30, message);
 }
 
 #[test]
 fn a_volume_that_causes_writes_at_rest_is_found() {
     let message = "keeps writing or copying at rest";
-    assert_found(Feature::Mixed, Sabotage::SurveyTakenForChange, 0, message);
+    assert_found(Feature::Mixed, Sabotage::SurveyTakenForChange, 23, message);
 }
 
 #[test]
 fn an_opt_out_that_is_ignored_is_found() {
     let message = "unlike in 0.6.0";
-    assert_found(Feature::Mixed, Sabotage::OptOutIgnored, 0, message);
+    assert_found(Feature::Mixed, Sabotage::OptOutIgnored, 6, message);
 }
 
 #[test]
 fn a_second_writer_of_a_share_beside_a_stopped_agent_is_found() {
     let message = "x-share has two writers";
-    assert_found(Feature::Mixed, Sabotage::HostReplyIgnored, 0, message);
+    assert_found(Feature::Mixed, Sabotage::HostReplyIgnored, 14, message);
 }
 
 #[test]
 fn a_database_that_loses_the_volume_of_its_image_is_found() {
     let message = "without the data of its image's VOLUME";
-    assert_found(Feature::Mixed, Sabotage::ImageVolumeUnreported, 0, message);
+    assert_found(Feature::Mixed, Sabotage::ImageVolumeUnreported, 1, message);
 }
 
 #[test]
 fn a_database_that_starts_from_an_old_disk_image_is_found() {
     let message = "starts without the data";
-    assert_found(Feature::Mixed, Sabotage::CheckpointForgotten, 0, message);
+    assert_found(Feature::Mixed, Sabotage::CheckpointForgotten, 2, message);
 }

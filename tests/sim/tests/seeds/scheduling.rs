@@ -7,7 +7,7 @@ use swarm_tests_sim::{Feature, Options, Outcome, Sabotage, run};
 /// The third seed has tiny transactions.
 const SEEDS: Range<u64> = 0..4;
 /// Together these seeds meet every case that the test of the mixed scenario requires.
-const MIXED_GATE_SEEDS: [u64; 8] = [0, 1, 2, 3, 4, 5, 6, 18];
+const MIXED_GATE_SEEDS: [u64; 8] = [158, 165, 171, 176, 187, 196, 203, 215];
 
 pub(super) fn outcome(feature: Feature, seed: u64, sabotage: Option<Sabotage>) -> Outcome {
     run(Options {
@@ -99,6 +99,16 @@ fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change(
         "starts repeated elsewhere",
         "tasks placed at a sick home",
         "wakes under faults",
+        "targets under a constraint",
+        "tasks at their home under none",
+        "tasks away from their home under none",
+        "drains without faults",
+        "failovers in time",
+        "waits ended by a command",
+        "waits ended by a return",
+        "stopped agents of a share",
+        "boots from an old image",
+        "minutes at rest",
     ] {
         assert!(exercised.contains_key(case), "{case}: {exercised:?}");
     }
