@@ -1,12 +1,13 @@
 //! A node that can reach the leader is never marked down, whichever manager its session went
-//! through before.
+//! through before. The same goes for the mark of a stalled agent, which comes first on a host that
+//! replies.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use swarm_model::{
     id::NodeId,
     store::{Change, Object, Store},
-    types::NodeState,
+    types::{ConditionKind, Node, NodeState},
 };
 
 use crate::{env::elapsed, raft_types::Command};
@@ -23,6 +24,14 @@ pub(crate) struct Reach {
     pub(crate) since: BTreeMap<NodeId, Duration>,
 }
 
+fn is_down(node: &Node) -> bool {
+    node.status.state == NodeState::Down
+}
+
+fn is_stalled(node: &Node) -> bool {
+    node.status.has(ConditionKind::HostReplies)
+}
+
 /// Checks an entry before it is applied to `store`.
 pub(crate) fn check(reach: &Reach, store: &Store, command: &Command) -> Result<(), String> {
     for change in &command.0.changes {
@@ -33,8 +42,10 @@ pub(crate) fn check(reach: &Reach, store: &Store, command: &Command) -> Result<(
         else {
             continue;
         };
-        let before = store.node(&node.id).map(|node| node.status.state);
-        if node.status.state != NodeState::Down || before == Some(NodeState::Down) {
+        let is_marked = |has_mark: fn(&Node) -> bool| {
+            has_mark(node) && !store.node(&node.id).is_some_and(has_mark)
+        };
+        if !is_marked(is_down) && !is_marked(is_stalled) {
             continue;
         }
         let since = reach.since.get(&node.id);
