@@ -222,7 +222,7 @@ pub(super) fn endpoint(
             Some(task_endpoint(task, node, network, address))
         }
         ObjectId::Node(id) => {
-            let node = store.node(id).filter(|node| is_reachable(store, node))?;
+            let node = store.node(id).filter(|node| is_up(node))?;
             Some(node_endpoint(node, network, address))
         }
         ObjectId::Cluster(_)
