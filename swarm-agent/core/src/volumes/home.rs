@@ -244,7 +244,8 @@ fn current<'d>(volume: &Volume, disk: &'d OnDisk) -> Option<&'d Stamp> {
 /// Whether prunes spare the home's copy. A node that is cut off does not learn of a failover, so it
 /// spares the copy for as long as a service names it.
 fn is_kept(volume: &Volume) -> bool {
-    volume.policy().outlives_services() || volume.is_named() || !volume.other_copies.is_empty()
+    let outlives_services = volume.policy().outlives_services() || !volume.parent.is_empty();
+    outlives_services || volume.is_named() || !volume.other_copies.is_empty()
 }
 
 /// The step of a node with a copy of an anonymous volume whose service was removed.

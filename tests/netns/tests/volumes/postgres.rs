@@ -379,6 +379,16 @@ fn every_row_outlasts_a_drain_when_the_image_declares_a_volume_below_the_mount()
     swarm.run("node update --availability=drain host2").unwrap();
     until_home(&swarm, VOLUME, 1, "ready");
     writer.check("a drain");
+
+    swarm.run("stack rm shop").unwrap();
+    swarm.until_tasks(0).unwrap();
+    swarm.run("system prune --volumes --force").unwrap();
+    let image = format!("image: {}/declaring", swarm.lab.registry());
+    deploy(
+        &swarm,
+        &unlabelled_stack().replace("image: postgres", &image),
+    );
+    writer.check("a new deployment");
 }
 
 /// Kills the host's agent, manager and containers, and starts the agent again.

@@ -94,7 +94,11 @@ pub struct Volume {
     /// The service whose tasks inherit it, if it is anonymous.
     #[serde(skip_serializing_if = "ServiceId::is_empty")]
     pub owner: ServiceId,
-    /// Whether that service was removed, so that the nodes in `old_copies` delete their copies.
+    /// The named volume that it is mounted in. That was meant to have the data, so this one lasts
+    /// as long, and goes to the next service that mounts that.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub parent: String,
+    /// Whether its service was removed, so that the nodes in `old_copies` delete their copies.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub is_discarded: bool,
     /// The number that the home is to write into its stamp. It only rises.

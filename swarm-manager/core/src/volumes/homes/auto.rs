@@ -39,7 +39,11 @@ pub(super) fn holds(draft: &Draft<'_>, volume: &Volume, user: &VolumeUser) -> bo
 
     let node = draft.node(volume.node_of(&user.service));
     let is_away = node.is_none_or(|node| {
-        node.status.state == NodeState::Down || node.is_shutting_down() || node.is_replaced()
+        // Redis serves on with its data while only the agent is away.
+        let runs_on = node.runs_unattended() && user.is_database() && !volume.waits_for_home();
+        (node.status.state == NodeState::Down && !runs_on)
+            || node.is_shutting_down()
+            || node.is_replaced()
     });
     let has_own_copy = volume.own_copy(&user.service).is_some();
 

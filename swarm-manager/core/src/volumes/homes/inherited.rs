@@ -1,13 +1,14 @@
 //! The anonymous volumes of known databases, such as an image's `VOLUME`. The slot keeps those of its
-//! first task, and they have homes like named ones. As in Docker, they end with their service.
+//! first task, and they have homes like named ones. As in Docker, they end with their service,
+//! unless they are mounted in a named volume.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
 use swarm_model::{
     id::{NodeId, ServiceId},
     store::Draft,
-    types::{OldCopy, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy},
-    volumes::{MAX_TRACKED_REPLICAS, inherited_mounts, live_tasks, policy_of},
+    types::{OldCopy, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy, is_below},
+    volumes::{MAX_TRACKED_REPLICAS, inherited_mounts, live_tasks, mounted, policy_of, prototype},
 };
 
 /// Stores the anonymous volumes that the service's tasks have reported, and gives them to the tasks
@@ -25,10 +26,15 @@ pub(super) fn pass_on_volumes(draft: &mut Draft<'_>, id: &ServiceId) {
     }
 
     let reporters = reporters(draft, stored);
-    if stored.inherited_volumes.is_empty() && reporters.is_empty() {
+    let orphans = orphans(draft, stored, replicas);
+    if stored.inherited_volumes.is_empty() && reporters.is_empty() && orphans.is_empty() {
         return;
     }
     let mut service = stored.clone();
+    for (slot, target, name) in orphans {
+        let slot = service.inherited_volumes.entry(slot).or_default();
+        slot.entry(target.into()).or_insert_with(|| name.into());
+    }
     for task in reporters {
         let reported = task.status.container.iter();
         let slot = service.inherited_volumes.entry(task.slot).or_default();
@@ -48,6 +54,42 @@ pub(super) fn pass_on_volumes(draft: &mut Draft<'_>, id: &ServiceId) {
             draft.put_task(task);
         }
     }
+}
+
+/// The named volume of the task's slot that is mounted above `target`.
+pub(super) fn parent_of(service: &Service, task: &Task, target: &str) -> Option<String> {
+    let is_single = service.spec.mode.concurrent_tasks() <= Some(1);
+    let parent = mounted(task).into_iter().find(|mount| {
+        let own = task.spec.container.mounts.get(mount.index);
+        own.is_some_and(|own| is_below(target, own.target.trim_end_matches('/')))
+            && mount.is_writable
+            && (is_single || mount.is_per_slot)
+    });
+    parent.map(|parent| parent.name)
+}
+
+/// The slot, the target and the name of each volume that a removed service has left in one of this
+/// service's named volumes.
+fn orphans<'d>(
+    draft: &'d Draft<'_>,
+    service: &Service,
+    replicas: u64,
+) -> Vec<(u64, &'d str, &'d str)> {
+    if service.serving_spec().task.container.mounts.is_empty() {
+        return Vec::new();
+    }
+    let left = draft.volumes().filter(|volume| {
+        !volume.parent.is_empty() && !volume.is_discarded && draft.service(&volume.owner).is_none()
+    });
+    let heirs = left.filter_map(|volume| {
+        let target = &volume.users.last()?.target;
+        let is_heir = |slot: &u64| {
+            parent_of(service, &prototype(service, *slot), target).as_ref() == Some(&volume.parent)
+        };
+        let slot = (1..=replicas.min(MAX_TRACKED_REPLICAS)).find(is_heir)?;
+        Some((slot, target.as_str(), volume.name.as_str()))
+    });
+    heirs.collect()
 }
 
 /// The task of each slot that runs or has last run, if it has anonymous volumes of its own.
@@ -125,11 +167,12 @@ pub(crate) fn discard_inherited(draft: &mut Draft<'_>) {
     }
 }
 
-/// Whether the volume's service is gone with its tasks, and no other one names it.
+/// Whether the volume's service is gone with its tasks, and so is its parent, and no service names it.
 fn is_abandoned(draft: &Draft<'_>, volume: &Volume) -> bool {
     let has_task = |node| live_tasks(draft, node, &volume.name).next().is_some();
     !volume.owner.is_empty()
         && draft.service(&volume.owner).is_none()
+        && draft.volume(&volume.parent).is_none()
         && volume.moving.is_none()
         && !volume.policy().outlives_services()
         && !volume.users.iter().any(|user| user.is_deployed)

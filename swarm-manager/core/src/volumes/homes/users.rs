@@ -25,7 +25,7 @@ use swarm_model::{
 
 use super::{
     failover,
-    inherited::pass_on_volumes,
+    inherited::{parent_of, pass_on_volumes},
     is_up,
     local_data::remember_slot_nodes,
     placement::is_displaced,
@@ -287,6 +287,7 @@ pub(super) fn add_user(
     user.is_deployed = true;
     if mount.index >= task.spec.container.mounts.len() {
         volume.owner = service.id.clone();
+        volume.parent = parent_of(service, task, &user.target).unwrap_or_default();
     }
     if let Some(index) = volume
         .users

@@ -4,7 +4,7 @@ use swarm_model::types::ProgramKind;
 
 use super::*;
 
-const TARGET: &str = "/rows";
+const TARGET: &str = "/var/lib/postgresql/data";
 
 fn name(slot: u64) -> String {
     alloc::format!("{slot:064x}")
@@ -182,4 +182,43 @@ fn a_volume_that_another_service_names_outlasts_its_own() {
     world.remove(&db);
     world.wait(10);
     assert_eq!(world.holders(&name(1)), 1);
+}
+
+#[test]
+fn a_volume_in_a_named_one_outlasts_the_service_and_ends_with_that_volume() {
+    let mut spec = postgres("db");
+    spec.task.container.mounts[0].target = "/var/lib/postgresql".into();
+    let (mut world, db) = World::with_anonymous(spec.clone(), ProgramKind::Database);
+
+    world.remove(&db);
+    world.wait(10);
+    let child = &world.disks[&(id("n2"), name(1))];
+    assert!(child.copy.as_ref().unwrap().stamp.as_ref().unwrap().is_kept);
+
+    let again = world.create(spec);
+    assert_eq!(world.places(&again), ["n2"]);
+    assert_eq!(world.sources(&again), ["data".into(), name(1)]);
+
+    world.remove(&again);
+    let data = world.volume().id.clone();
+    *world.disk("n2") = OnDisk {
+        removed: Some(data),
+        ..OnDisk::default()
+    };
+    world.wait(10);
+    assert_eq!(world.holders(&name(1)), 0);
+}
+
+#[test]
+fn redis_stays_with_its_data_while_its_host_replies() {
+    let spec = without_mounts(program("db", "redis-server"));
+    let (mut world, db) = World::with_anonymous(spec, ProgramKind::MemoryStore);
+    world.cluster.silent.push(id("n2"));
+    world.cluster.stalled.push(id("n2"));
+    world.wait(60);
+    assert_eq!(world.places(&db), NOWHERE);
+
+    world.cluster.stalled.clear();
+    world.wait(16);
+    assert_eq!(world.places(&db), ["n1"]);
 }
