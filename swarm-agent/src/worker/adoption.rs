@@ -14,7 +14,7 @@ use swarm_model::{
 };
 use tracing::{error, info};
 
-use super::{Worker, runner::Runner, spec, volumes::describe_data};
+use super::{Worker, data_status::describe_data, runner::Runner, spec};
 use crate::{
     network::Network,
     state::{LocalTask, LocalTasks},

@@ -6,6 +6,7 @@
 mod acknowledge;
 mod admission;
 mod adoption;
+mod data_status;
 mod ingress_address;
 mod leader_link;
 mod names;

@@ -42,9 +42,10 @@ use self::{
 };
 pub(super) use self::{lifecycle::has_ended, steps::Steps};
 use super::{
-    Report, WorkerContext, names,
+    Report, WorkerContext,
+    data_status::describe_data,
+    names,
     spec::{self, Files, container_spec},
-    volumes::describe_data,
 };
 use crate::{
     network::{Dns, Endpoint, NetworkError, names::HostNames},

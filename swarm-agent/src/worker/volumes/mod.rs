@@ -13,12 +13,12 @@ use std::{
 
 use parking_lot::Mutex;
 use swarm_agent_core::volumes::{Writer, must_wait, standby::delays_shutdown};
-use swarm_agent_executor::{Container, Error as ExecutorError, Executor, KeyedLock, Status};
+use swarm_agent_executor::{Container, KeyedLock, Status};
 use swarm_agent_volumes::{Driver, VolumeDisk, VolumeKeeper};
 use swarm_model::{
     assignments::{self, Assignments, VolumeInfo},
     id::{NodeId, TaskId},
-    types::{ContainerStatus, MountKind, Task, TaskState, Volume, VolumeData},
+    types::{MountKind, Task, TaskState, Volume, VolumeData},
     volumes::mounted,
 };
 use swarm_proto::client::AgentEvent;
@@ -236,21 +236,4 @@ fn writes_to(container: &Container, volume: &str) -> bool {
         .iter()
         .filter(|mount| !mount.read_only);
     writable.any(|mount| matches!(&mount.kind, MountKind::Volume(own) if own.source == volume))
-}
-
-/// Puts into a task's status what the leader needs in order to keep its next one with its data.
-pub(super) async fn describe_data(
-    executor: &dyn Executor,
-    container: &Container,
-    status: &mut ContainerStatus,
-) -> Result<(), ExecutorError> {
-    let image_volume = container.image_volume();
-    status.image_volume = image_volume.is_some();
-    status.image_volume_path = image_volume.cloned().unwrap_or_default();
-    status.program_kind = container.program_kind();
-
-    if status.program_kind.is_database() {
-        status.anonymous_volumes = executor.anonymous_volumes(container).await?;
-    }
-    Ok(())
 }
