@@ -117,7 +117,7 @@ fn a_large_volume_waits_for_its_node_until_the_command_that_status_gives() {
     wait::until_true("the mark", CONVERGE_TIMEOUT, is_marked).unwrap();
     run(former, "container prune --force").unwrap();
     run(former, "volume prune --all --force").unwrap();
-    swarm.run("volume adopt --force data host2").unwrap();
+    swarm.run("volume adopt data host2").unwrap();
     assert_eq!(rows_on(&swarm, 2), "1");
 }
 
