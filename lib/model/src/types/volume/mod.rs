@@ -94,8 +94,9 @@ pub struct Volume {
     /// The service whose tasks inherit it, if it is anonymous.
     #[serde(skip_serializing_if = "ServiceId::is_empty")]
     pub owner: ServiceId,
-    /// The named volume that it is mounted in. That was meant to have the data, so this one lasts
-    /// as long, and goes to the next service that mounts that.
+    /// The storage that it is mounted in: a named volume, or `SERVICE.SLOT:SOURCE` for a bind mount
+    /// or a share. That was meant to have the data, so this one lasts as long, and goes to the next
+    /// service that mounts that.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub parent: String,
     /// Whether its service was removed, so that the nodes in `old_copies` delete their copies.

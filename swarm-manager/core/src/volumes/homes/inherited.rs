@@ -1,15 +1,21 @@
 //! The anonymous volumes of known databases, such as an image's `VOLUME`. The slot keeps those of its
 //! first task, and they have homes like named ones. As in Docker, they end with their service,
-//! unless they are mounted in a named volume.
+//! unless they are mounted below other storage.
 
-use alloc::{collections::BTreeSet, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 use swarm_model::{
     id::{NodeId, ServiceId},
     store::Draft,
-    types::{OldCopy, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy, is_below},
-    volumes::{MAX_TRACKED_REPLICAS, inherited_mounts, live_tasks, mounted, policy_of, prototype},
+    types::{
+        Mount, OldCopy, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy, is_below,
+    },
+    volumes::{
+        MAX_TRACKED_REPLICAS, inherited_mounts, is_name, live_tasks, mounted, policy_of, prototype,
+    },
 };
+
+use super::shared_storage::shared_source;
 
 /// Stores the anonymous volumes that the service's tasks have reported, and gives them to the tasks
 /// that have no node yet.
@@ -56,20 +62,36 @@ pub(super) fn pass_on_volumes(draft: &mut Draft<'_>, id: &ServiceId) {
     }
 }
 
-/// The named volume of the task's slot that is mounted above `target`.
-pub(super) fn parent_of(service: &Service, task: &Task, target: &str) -> Option<String> {
+/// The storage of the task's slot that is mounted above `target`. See [`Volume::parent`].
+pub(super) fn parent_of(
+    draft: &Draft<'_>,
+    service: &Service,
+    task: &Task,
+    target: &str,
+) -> Option<String> {
+    let mounts = &task.spec.container.mounts;
+    let is_above = |mount: &Mount| is_below(target, mount.target.trim_end_matches('/'));
     let is_single = service.spec.mode.concurrent_tasks() <= Some(1);
-    let parent = mounted(task).into_iter().find(|mount| {
-        let own = task.spec.container.mounts.get(mount.index);
-        own.is_some_and(|own| is_below(target, own.target.trim_end_matches('/')))
+
+    let named = mounted(task).into_iter().find(|mount| {
+        mounts.get(mount.index).is_some_and(is_above)
             && mount.is_writable
             && (is_single || mount.is_per_slot)
     });
-    parent.map(|parent| parent.name)
+    if let Some(named) = named {
+        return Some(named.name);
+    }
+
+    // One path may have different data on each node, so only the same service returns to it.
+    let above = mounts.iter().filter(|mount| is_above(mount));
+    let mut sources = above.filter_map(|mount| shared_source(draft, mount));
+    let source = sources.find(|source| is_single || source.contains(".Task.Slot"))?;
+    let name = &service.spec.annotations.name;
+    Some(format!("{name}.{}:{source}", task.slot))
 }
 
-/// The slot, the target and the name of each volume that a removed service has left in one of this
-/// service's named volumes.
+/// The slot, the target and the name of each volume that a removed service has left below this
+/// service's storage.
 fn orphans<'d>(
     draft: &'d Draft<'_>,
     service: &Service,
@@ -84,7 +106,8 @@ fn orphans<'d>(
     let heirs = left.filter_map(|volume| {
         let target = &volume.users.last()?.target;
         let is_heir = |slot: &u64| {
-            parent_of(service, &prototype(service, *slot), target).as_ref() == Some(&volume.parent)
+            let parent = parent_of(draft, service, &prototype(service, *slot), target);
+            parent.as_ref() == Some(&volume.parent)
         };
         let slot = (1..=replicas.min(MAX_TRACKED_REPLICAS)).find(is_heir)?;
         Some((slot, target.as_str(), volume.name.as_str()))
@@ -170,9 +193,11 @@ pub(crate) fn discard_inherited(draft: &mut Draft<'_>) {
 /// Whether the volume's service is gone with its tasks, and so is its parent, and no service names it.
 fn is_abandoned(draft: &Draft<'_>, volume: &Volume) -> bool {
     let has_task = |node| live_tasks(draft, node, &volume.name).next().is_some();
+    // Nothing tells when a directory or a share is given up.
+    let is_parent_gone = is_name(&volume.parent) && draft.volume(&volume.parent).is_none();
     !volume.owner.is_empty()
         && draft.service(&volume.owner).is_none()
-        && draft.volume(&volume.parent).is_none()
+        && (volume.parent.is_empty() || is_parent_gone)
         && volume.moving.is_none()
         && !volume.policy().outlives_services()
         && !volume.users.iter().any(|user| user.is_deployed)

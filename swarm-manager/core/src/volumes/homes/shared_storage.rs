@@ -17,7 +17,7 @@ use swarm_model::{
 use super::hostname;
 
 /// The name or the path of storage that a mount writes to, and that other nodes may reach.
-fn shared_source<'m>(draft: &Draft<'_>, mount: &'m Mount) -> Option<&'m str> {
+pub(super) fn shared_source<'m>(draft: &Draft<'_>, mount: &'m Mount) -> Option<&'m str> {
     let (source, is_shared) = match &mount.kind {
         MountKind::Bind(bind) => (&bind.source, is_host_directory(&bind.source)),
         MountKind::Volume(volume) => {
@@ -65,7 +65,7 @@ pub(crate) fn writes_to_share(draft: &Draft<'_>, task: &Task) -> bool {
         containers.any(|container| container.has_network_binds)
     };
     let is_remote = |mount: &Mount| match &mount.kind {
-        MountKind::Volume(volume) => !has_local_device(volume),
+        MountKind::Volume(volume) => !has_local_device(volume) || has_network_binds(),
         MountKind::Bind(_) => has_network_binds(),
         MountKind::Tmpfs(_) => false,
     };

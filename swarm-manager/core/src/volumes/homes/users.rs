@@ -287,7 +287,7 @@ pub(super) fn add_user(
     user.is_deployed = true;
     if mount.index >= task.spec.container.mounts.len() {
         volume.owner = service.id.clone();
-        volume.parent = parent_of(service, task, &user.target).unwrap_or_default();
+        volume.parent = parent_of(draft, service, task, &user.target).unwrap_or_default();
     }
     if let Some(index) = volume
         .users

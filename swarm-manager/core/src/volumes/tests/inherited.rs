@@ -210,6 +210,37 @@ fn a_volume_in_a_named_one_outlasts_the_service_and_ends_with_that_volume() {
 }
 
 #[test]
+fn a_volume_below_a_bind_mount_or_a_share_returns_only_to_the_same_service_and_source() {
+    let below = |mut spec: ServiceSpec| {
+        spec.task.container.mounts[0].target = "/var/lib/postgresql".into();
+        spec
+    };
+    let bound = |name, source| below(with_bind(postgres(name), source));
+    let inherited = |world: &World, service| {
+        let task = world.cluster.running(&service)[0];
+        task.inherited_volumes.len()
+    };
+
+    for spec in [bound("db", "/srv/db"), below(on_share(postgres("db")))] {
+        let (mut world, db) = World::with_anonymous(spec.clone(), ProgramKind::Database);
+        world.remove(&db);
+        world.wait(10);
+        assert_eq!(world.holders(&name(1)), 1);
+
+        for stranger in [bound("other", "/srv/db"), bound("db", "/srv/new")] {
+            let stranger = world.create(stranger);
+            assert_eq!(inherited(&world, stranger.clone()), 0);
+            world.remove(&stranger);
+            world.wait(10);
+        }
+
+        let again = world.create(spec);
+        assert_eq!(world.places(&again), ["n2"]);
+        assert_eq!(inherited(&world, again), 1);
+    }
+}
+
+#[test]
 fn redis_stays_with_its_data_while_its_host_replies() {
     let spec = without_mounts(program("db", "redis-server"));
     let (mut world, db) = World::with_anonymous(spec, ProgramKind::MemoryStore);
