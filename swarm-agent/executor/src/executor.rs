@@ -139,7 +139,7 @@ pub trait Executor: ImageStore + fmt::Debug {
     ) -> Result<BTreeMap<String, String>, Error> {
         Ok(BTreeMap::new())
     }
-    /// Whether a container has bind mounts with data, and all are on network file systems.
+    /// Whether a container writes to paths of the host, and all are on network file systems.
     async fn has_network_binds(&self, _spec: &ContainerSpec) -> bool {
         false
     }

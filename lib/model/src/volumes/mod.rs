@@ -22,6 +22,7 @@ pub use report::{VolumeFact, VolumeReport};
 pub use shrinkage::shrinkage;
 pub use uncovered::{
     has_local_device, image_volume, is_host_directory, is_stateless, is_volatile, local_data,
+    local_source,
 };
 pub use user::{replaced_by, user_of};
 pub use warnings::{

@@ -10,7 +10,9 @@ use super::{
 use crate::{
     constraint::Constraint,
     labels::volume::{STANDBY, standby},
-    types::{ContainerSpec, MountKind, Node, Service, ServiceSpec, Task, VolumeMount, is_below},
+    types::{
+        ContainerSpec, Mount, MountKind, Node, Service, ServiceSpec, Task, VolumeMount, is_below,
+    },
 };
 
 /// Directories whose content belongs to the running host, such as its sockets and devices.
@@ -19,16 +21,22 @@ const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/tmp", "/var/run"
 /// The writable bind mounts and the volumes on a device of the node, as messages name them. The
 /// source on the host is left out, because every role reads these messages.
 pub fn local_data(container: &ContainerSpec) -> impl Iterator<Item = String> {
-    let writable = container.mounts.iter().filter(|mount| !mount.read_only);
-    writable.filter_map(|mount| match &mount.kind {
-        MountKind::Bind(bind) if is_host_directory(&bind.source) => {
-            Some(format!("the bind mount at {}", mount.target))
-        }
-        MountKind::Volume(volume) if has_local_device(volume) => {
-            Some(format!("the device of the volume at {}", mount.target))
-        }
-        MountKind::Bind(_) | MountKind::Volume(_) | MountKind::Tmpfs(_) => None,
+    let mounts = container.mounts.iter();
+    let local = mounts.filter(|mount| local_source(mount).is_some());
+    local.map(|mount| match &mount.kind {
+        MountKind::Volume(_) => format!("the device of the volume at {}", mount.target),
+        MountKind::Bind(_) | MountKind::Tmpfs(_) => format!("the bind mount at {}", mount.target),
     })
+}
+
+/// The path on the host of a mount that is among [`local_data`].
+pub fn local_source(mount: &Mount) -> Option<&str> {
+    let source = match &mount.kind {
+        MountKind::Bind(bind) if is_host_directory(&bind.source) => &bind.source,
+        MountKind::Volume(volume) if has_local_device(volume) => volume.options.get("device")?,
+        MountKind::Bind(_) | MountKind::Volume(_) | MountKind::Tmpfs(_) => return None,
+    };
+    (!mount.read_only).then_some(source)
 }
 
 /// Whether a path of the host is in a directory whose content ends with the running host.

@@ -307,7 +307,8 @@ pub struct ContainerStatus {
     /// The names of a database's anonymous volumes, by target. Known from Ready on.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub anonymous_volumes: BTreeMap<String, String>,
-    /// Whether its writable bind mounts are all on network file systems. Known from Ready on.
+    /// Whether its writable bind mounts, and the devices that its volumes bind, are all on network
+    /// file systems. Known from Ready on.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub has_network_binds: bool,
 }

@@ -315,7 +315,7 @@ impl World {
     }
 
     /// Has a task's node report facts about its container.
-    fn report_container(&mut self, task: &Task, container: ContainerStatus) {
+    pub(crate) fn report_container(&mut self, task: &Task, container: ContainerStatus) {
         let mut status = task.status.clone();
         status.timestamp = self.cluster.now;
         status.container = Some(container);

@@ -10,7 +10,7 @@ use swarm_executor_base::sys::file_system::{
 };
 use swarm_executor_base::sys::mount_table::{self, is_mount_point};
 use swarm_model::types::{BindMount, ContainerSpec, Mount, MountKind, VolumeMount};
-use swarm_model::volumes::is_host_directory;
+use swarm_model::volumes::local_source;
 
 use super::VolumeMounts;
 use super::fill::fill;
@@ -35,21 +35,17 @@ pub(in crate::containerd::container) async fn check_binds(
 /// See [`crate::Executor::has_network_binds`]. A source that cannot be found counts as local.
 pub(in crate::containerd) async fn has_network_binds(spec: &ContainerSpec) -> bool {
     let mut has_any = false;
-    for mount in spec.mounts.iter().filter(|mount| !mount.read_only) {
-        if let MountKind::Bind(bind) = &mount.kind
-            && is_host_directory(&bind.source)
-        {
-            let source = PathBuf::from(&bind.source);
-            let find = move || {
-                let nearest = source.ancestors().find(|path| path.exists())?;
-                mount_table::containing(nearest).ok()
-            };
-            let found = FileSystem::at(&bind.source).look_up(find).await;
-            if !matches!(found, Ok(Some(found)) if found.is_network) {
-                return false;
-            }
-            has_any = true;
+    for source in spec.mounts.iter().filter_map(local_source) {
+        let path = PathBuf::from(source);
+        let find = move || {
+            let nearest = path.ancestors().find(|path| path.exists())?;
+            mount_table::containing(nearest).ok()
+        };
+        let found = FileSystem::at(source).look_up(find).await;
+        if !matches!(found, Ok(Some(found)) if found.is_network) {
+            return false;
         }
+        has_any = true;
     }
     has_any
 }

@@ -124,6 +124,34 @@ fn the_single_writer_of_a_share_waits_for_the_end_of_the_hold() {
 }
 
 #[test]
+fn a_volume_that_binds_a_directory_is_held_only_if_that_was_on_a_network_file_system() {
+    for has_network_binds in [true, false] {
+        let mut spec = database("db", "");
+        let MountKind::Volume(volume) = &mut spec.task.container.mounts[0].kind else {
+            unreachable!()
+        };
+        let options = [("type", "none"), ("o", "bind"), ("device", "/mnt/db")];
+        volume.options = options
+            .map(|(key, value)| (key.into(), value.into()))
+            .into();
+
+        let (mut world, db) = World::with(spec);
+        let task = world.cluster.running(&db)[0].clone();
+        let container = swarm_model::types::ContainerStatus {
+            has_network_binds,
+            ..Default::default()
+        };
+        world.report_container(&task, container);
+
+        world.restore_file();
+        world.wait(swarm_model::requests::REJOIN_GRACE.as_secs() + 400);
+        let errors = world.errors(&db);
+        let is_held = errors == ["waiting for `restore --finish`"];
+        assert_eq!(is_held, has_network_binds, "{errors:?}");
+    }
+}
+
+#[test]
 fn a_former_holder_that_rejoins_has_the_address_all_along() {
     let (mut world, _) = World::with(database("db", ""));
     world.add_ingress_address();
