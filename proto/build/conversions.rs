@@ -100,6 +100,7 @@ const KEPT: [(&str, &[&str]); 12] = [
         "Archive",
         &[
             "generation",
+            "has_lost_history",
             "is_opted_out",
             "group",
             "max_freeze",

@@ -153,6 +153,9 @@ pub struct Pruned {
     pub oldest: Timestamp,
     /// The time of the latest snapshot that a later incarnation has made.
     pub successor: Option<Timestamp>,
+    /// The earliest run of which it had a snapshot before the pruning. The highest number if it had
+    /// none, and 0 if it could not be listed.
+    pub first_run: u64,
 }
 
 /// The state of a job that runs. It is sent every second.

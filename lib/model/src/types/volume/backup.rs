@@ -31,7 +31,7 @@ pub struct Backups {
     pub is_paused: bool,
     /// Whether a round is to begin at once.
     pub is_requested: bool,
-    /// Whether that round accepts the volumes that have shrunk.
+    /// Whether that round accepts the volumes that have shrunk, and the snapshots that have vanished.
     pub is_forced: bool,
     /// The last run that has begun.
     pub run: BackupRun,
@@ -195,6 +195,9 @@ pub struct Archive {
     /// The time of the latest snapshot that a later incarnation has made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub successor: Option<Timestamp>,
+    /// Whether all earlier snapshots have vanished from the store, until the operator accepts that.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub has_lost_history: bool,
 }
 
 /// A snapshot in a repository.

@@ -63,6 +63,7 @@ impl Job<'_> {
             repository.read_back(target.part)?;
         }
         let mut own: Vec<_> = all.get(key(target)).into_iter().flatten().collect();
+        let first_run = own.first().map_or(u64::MAX, |snapshot| snapshot.run);
         let mut missing = target.protected.clone();
         missing.retain(|id| own.iter().all(|it| it.id != *id));
         let keep = keep.filter(|_| missing.is_empty());
@@ -86,6 +87,7 @@ impl Job<'_> {
         Ok(Pruned {
             error,
             missing,
+            first_run,
             count: own.len() as u64,
             oldest: own.iter().map(|it| it.time).min().unwrap_or_default(),
             ..Pruned::default()

@@ -14,7 +14,7 @@ use crate::{
 };
 
 pub(super) fn run_flags() -> Vec<Flag> {
-    let help = "Accept the volumes that have shrunk, and prune their old snapshots again";
+    let help = "Accept shrunk volumes and vanished snapshots, and prune again";
     vec![flag("force", Kind::Bool, help).short('f')]
 }
 

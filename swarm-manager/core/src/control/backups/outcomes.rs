@@ -233,10 +233,16 @@ fn pruned(
         error: outcome.error.clone(),
         ..Pruned::default()
     };
-    let run = backups.run.clone();
+    let (run, incarnation) = (backups.run.clone(), backups.incarnation);
     for (index, target) in all.iter().enumerate() {
         let result = outcome.pruned.get(index).unwrap_or(&failure);
-        let note = |archive: &mut Archive| note_pruned(archive, &run, target, result);
+        let note = |archive: &mut Archive| {
+            // The swarm that made a backup may have pruned since.
+            let last_seen = archive.pruned.max(incarnation);
+            let is_lost = archive.count > 0 && result.first_run > last_seen;
+            archive.has_lost_history = (archive.has_lost_history || is_lost) && !run.is_forced;
+            note_pruned(archive, &run, target, result);
+        };
         match &target.repository {
             Repository::Volume(name) => {
                 let mut read_only = backups.read_only.iter_mut();
@@ -246,7 +252,8 @@ fn pruned(
                 }
             }
             Repository::State => note(&mut backups.state),
-            Repository::Images => note(&mut backups.image_archive),
+            // A vanished image is saved again, and has no history.
+            Repository::Images => note_pruned(&mut backups.image_archive, &run, target, result),
         }
         for image in backups
             .images

@@ -9,14 +9,14 @@ use swarm_model::{
     store::{Draft, Store, Transaction},
     time::Timestamp,
     types::{
-        Archive, Cluster, Condition, ConditionKind, FileData, FileSpec, NodeState, ReadOnlyVolume,
-        Volume, VolumeData, VolumePolicy,
+        Archive, Backups, Cluster, Condition, ConditionKind, FileData, FileSpec, NodeState,
+        ReadOnlyVolume, Snapshot, Volume, VolumeData, VolumePolicy,
     },
 };
 
 use super::super::file_versions::rotate;
 use crate::volumes::{
-    backups::{location, put, records, settings},
+    backups::{location, put, records, runs, settings},
     epoch_at,
 };
 
@@ -47,9 +47,10 @@ pub fn recover(
     for image in &mut backups.images {
         image.is_awaited = !image.snapshot.is_empty();
     }
+    let mut draft = Draft::new(store, now);
+    note_own_run(&draft, &mut backups);
     let read_only = core::mem::take(&mut backups.read_only);
     let generation = backups.generation;
-    let mut draft = Draft::new(store, now);
     put(&mut draft, backups);
     if let Some(cluster) = draft.cluster().cloned() {
         let holders = Vec::new();
@@ -67,6 +68,22 @@ pub fn recover(
     let mut transaction = draft.into_transaction();
     transaction.changes.extend(rotated.changes);
     Ok(transaction)
+}
+
+/// The state was saved during its run, so it has neither its own snapshot nor the end of that run.
+fn note_own_run(draft: &Draft<'_>, backups: &mut Backups) {
+    let run = &backups.run;
+    let earlier = backups.state.snapshot.take().unwrap_or_default();
+    backups.state.error.clear();
+    backups.state.snapshot = Some(Snapshot {
+        run: run.number,
+        time: run.round_started,
+        space: earlier.space,
+        ..Snapshot::default()
+    });
+    if runs::is_complete(draft, backups) {
+        backups.last_success = Some(run.round_started);
+    }
 }
 
 fn await_volumes(draft: &mut Draft<'_>) {

@@ -102,15 +102,24 @@ fn row(repository: Repository, archive: &Archive) -> BackupRow {
         let name = &it.volume;
         format!("it has shrunk, so nothing is pruned; `backup ls {name}` lists its earlier data")
     });
+    let lost = (archive.has_lost_history)
+        .then(|| String::from("its earlier snapshots have vanished from the store"));
+
+    // A snapshot is counted only when its repository is pruned, which a restored state predates.
+    let latest = archive.snapshot.as_ref();
+    let is_uncounted = latest.is_some_and(|snapshot| snapshot.run > archive.pruned);
+    let count = archive.count + u64::from(is_uncounted);
+    let latest = latest.map(|snapshot| snapshot.time);
+    let oldest = Some(archive.oldest).filter(|time| !time.is_zero() && count > 1);
     BackupRow {
         repository,
-        latest: archive.snapshot.as_ref().map(|it| it.time),
+        latest,
         bytes: archive.snapshot.as_ref().map_or(0, |it| it.space),
-        count: archive.count,
-        oldest: Some(archive.oldest).filter(|it| !it.is_zero()),
+        count,
+        oldest: oldest.or(latest),
         error: archive.error.clone(),
         message: match archive.prune_error.as_str() {
-            "" => shrunk.unwrap_or_default(),
+            "" => lost.or(shrunk).unwrap_or_default(),
             error => error.into(),
         },
         ..BackupRow::default()

@@ -94,16 +94,27 @@ fn begin_if_due(backups: &mut Backups, schedule: &Schedule, now: Timestamp) -> O
     None
 }
 
+fn archives<'a>(draft: &'a Draft<'_>, backups: &'a Backups) -> impl Iterator<Item = &'a Archive> {
+    let of_volumes = covered(draft.volumes()).map(|(_, archive)| archive);
+    of_volumes.chain(backups.archives())
+}
+
+fn has_failed(backups: &Backups) -> bool {
+    let lacks_image = backups.images.iter().any(|image| image.snapshot.is_empty());
+    lacks_image || !backups.run.error.is_empty()
+}
+
+/// Whether the round has saved everything.
+pub(crate) fn is_complete(draft: &Draft<'_>, backups: &Backups) -> bool {
+    !has_failed(backups) && archives(draft, backups).all(|archive| archive.error.is_empty())
+}
+
 /// Ends the run. Any error but a skipped group is followed by a retry.
 pub(crate) fn end(draft: &Draft<'_>, backups: &mut Backups) {
-    let own = backups.archives();
-    let all: Vec<_> = covered(draft.volumes()).map(|it| it.1).chain(own).collect();
-    let lacks_image = backups.images.iter().any(|it| it.snapshot.is_empty());
-    let has_failed = lacks_image || !backups.run.error.is_empty();
-    let is_complete = !has_failed && all.iter().all(|it| it.error.is_empty());
+    let is_complete = is_complete(draft, backups);
     let needs_retry =
-        |it: &&Archive| !(it.prune_error.is_empty() && (it.error.is_empty() || it.is_skipped));
-    let is_retried = has_failed || all.iter().any(needs_retry);
+        |it: &Archive| !(it.prune_error.is_empty() && (it.error.is_empty() || it.is_skipped));
+    let is_retried = has_failed(backups) || archives(draft, backups).any(needs_retry);
     let run = &mut backups.run;
     run.failures = if is_retried {
         run.failures.saturating_add(1)

@@ -132,3 +132,22 @@ fn a_damaged_snapshot_stops_a_restore_and_the_named_flag_takes_the_one_before() 
     assert_eq!(run(new, "service ls --format={{.Name}}").unwrap(), "db\n");
     assert!(!run(new, "network ls").unwrap().contains("later"));
 }
+
+#[test]
+fn backups_go_on_in_an_emptied_store_and_status_says_that_the_history_is_gone() {
+    let swarm = add_database(swarm_beside(2, 0), "");
+    let store = swarm.lab.directory().join("store");
+    turn_on_with_directory(&swarm, &store);
+    back_up(&swarm);
+    until_status(swarm.manager(), "No problems");
+
+    for repository in ["state", "volume-data"] {
+        fs::remove_dir_all(store.join(repository)).unwrap();
+    }
+    refusal(swarm.manager(), "backup run");
+    back_up(&swarm);
+    until_status(swarm.manager(), "only new ones of the state and 1 more");
+
+    swarm.run("backup run --force").unwrap();
+    until_status(swarm.manager(), "No problems");
+}

@@ -59,7 +59,39 @@ pub(super) fn problems(store: &Store, running: &[BackupActivity], now: Timestamp
     all.extend(overdue(backups, &settings.schedule, now).filter(|_| failed.is_empty()));
     all.extend(failed);
     all.extend(of_successor(store, backups, now));
+    all.extend(of_lost_history(store, backups));
     all
+}
+
+/// Repositories that a run has made anew, or that somebody has emptied.
+fn of_lost_history(store: &Store, backups: &Backups) -> Option<Problem> {
+    let of_volumes =
+        volume_archives(store, backups).map(|(name, archive)| (name.as_str(), archive));
+    let all = [("the state", &backups.state)]
+        .into_iter()
+        .chain(of_volumes);
+    let lost = all.filter(|(_, archive)| archive.has_lost_history);
+    let names: Vec<&str> = lost.map(|(name, _)| name).collect();
+
+    let cause = match names.as_slice() {
+        [] => return None,
+        [only] => format!("it has only new ones of {only}"),
+        [first, rest @ ..] => format!("it has only new ones of {first} and {} more", rest.len()),
+    };
+    let remedy = "swarm-manager backup run --force   # if that is intended";
+    let problem = swarm("earlier snapshots have vanished from the store");
+    Some(problem.because(cause).then(remedy))
+}
+
+/// The records of the volumes that runs save.
+fn volume_archives<'s>(
+    store: &'s Store,
+    backups: &'s Backups,
+) -> impl Iterator<Item = (&'s String, &'s Archive)> {
+    let with_home = covered(store.volumes()).filter(|(volume, _)| !volume.awaits_restore);
+    let with_home = with_home.map(|(volume, archive)| (&volume.name, archive));
+    let read_only = backups.read_only.iter();
+    with_home.chain(read_only.map(|volume| (&volume.name, &volume.archive)))
 }
 
 /// A swarm that was restored from this one's backup has written to the store.
@@ -115,17 +147,8 @@ fn of_runs(store: &Store, backups: &Backups) -> Vec<Problem> {
         let summary = format!("the last backup lacks image {}", image.reference);
         all.push(private(swarm(summary), &image.error));
     }
-    let with_home = covered(store.volumes()).filter(|(volume, _)| !volume.awaits_restore);
-    let with_home = with_home.map(|(volume, archive)| (&volume.name, archive));
-    let read_only = backups
-        .read_only
-        .iter()
-        .map(|volume| (&volume.name, &volume.archive));
-    all.extend(
-        with_home
-            .chain(read_only)
-            .flat_map(|(name, archive)| of_volume(name, archive)),
-    );
+    let volumes = volume_archives(store, backups);
+    all.extend(volumes.flat_map(|(name, archive)| of_volume(name, archive)));
     all
 }
 

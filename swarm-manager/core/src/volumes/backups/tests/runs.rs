@@ -387,6 +387,64 @@ fn a_store_that_refuses_deletions_is_counted_and_reported_until_all_snapshots_ar
 }
 
 #[test]
+fn vanished_snapshots_are_reported_until_that_is_accepted_and_expired_ones_are_not() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    let run_finding = |world: &mut World, is_forced, first_run: fn(u64) -> u64| {
+        let last = world.backups().run.number;
+        world.run_with(is_forced, |_, outcome| {
+            for pruned in &mut outcome.pruned {
+                (pruned.count, pruned.first_run) = (1, first_run(last));
+            }
+        });
+        world.problems()
+    };
+
+    for _ in 0..2 {
+        assert_eq!(run_finding(&mut world, false, |last| last), [""; 0]);
+    }
+    let lost = run_finding(&mut world, false, |last| last + 1);
+    assert!(
+        lost[0].ends_with(
+            "have vanished from the store: it has only new ones of the state and 1 more"
+        ),
+        "{lost:?}"
+    );
+    assert!(world.report().rows[1].message.contains("have vanished"));
+
+    assert_eq!(run_finding(&mut world, false, |last| last), lost);
+    assert_eq!(run_finding(&mut world, true, |last| last), [""; 0]);
+}
+
+#[test]
+fn a_recovered_swarm_counts_the_run_that_has_saved_its_state() {
+    let (mut world, _) = World::backed_up(database("db", ""));
+    world.run_with(false, |_, outcome| {
+        outcome
+            .pruned
+            .iter_mut()
+            .for_each(|pruned| pruned.count = 2);
+    });
+    world.wait(100);
+    world
+        .request(&BackupChange::Run { is_forced: false })
+        .unwrap();
+    let started = world.backups().run.round_started;
+    while world.backups().run.phase != BackupPhase::State {
+        let due = jobs(&world.cluster.store).remove(0);
+        let outcome = world.succeed(&due);
+        world.conclude(&due, &outcome);
+    }
+
+    world.lose_all_hosts();
+    let report = world.report();
+    assert_eq!(report.last_success, Some(started));
+    assert_eq!(report.rows.len(), 2);
+    for row in report.rows {
+        assert_eq!((row.count, row.latest >= Some(started)), (3, true));
+    }
+}
+
+#[test]
 fn all_snapshots_are_kept_only_once_every_manager_knows_that_value() {
     let (mut world, _) = World::backed_up(database("db", ""));
     let Cluster { store, now, .. } = &world.cluster;
