@@ -193,6 +193,23 @@ fn replicas_readers_and_services_that_have_opted_out_are_replaced_after_15_secon
 }
 
 #[test]
+fn status_does_not_call_a_task_ended_whose_host_replies() {
+    let (mut world, _) = World::with(postgres("db"));
+    world.stall("n2");
+    world.wait(60);
+
+    let Cluster { store, now, .. } = &world.cluster;
+    let found = control::findings(store, &control::Observations::default(), *now);
+    let summaries: Vec<&str> = found.problems.iter().map(|it| &*it.summary).collect();
+    for expected in [
+        "0 of 1 replicas are known to run",
+        "its home n2 has no agent, and its task may still run there",
+    ] {
+        assert!(summaries.contains(&expected), "{summaries:?}");
+    }
+}
+
+#[test]
 fn only_the_tasks_that_wait_for_their_data_keep_their_traffic() {
     let (mut world, db) = World::with(published(postgres("db")));
     world.create(on("n2", published(service_spec("web", 1))));
@@ -201,6 +218,11 @@ fn only_the_tasks_that_wait_for_their_data_keep_their_traffic() {
     world.stall("n2");
     world.wait(60);
     assert_eq!(world.traffic_to_n2(), (true, 1));
+
+    // Peers probe a node at its own address, and would blame a firewall for the silence.
+    let is_probed = |item: &Assignment| matches!(item, Assignment::Endpoint(endpoint) if endpoint.node == id("n2") && endpoint.task.is_none());
+    let assigned = assignments_for(&world.cluster.store, &id("n1"));
+    assert!(!assigned.values().any(is_probed));
 
     world.remove(&db);
     world.wait(10);

@@ -209,7 +209,15 @@ impl Review<'_> {
                 ..self.problem(ProblemKind::WakeFailed, "it does not wake")
             }
         } else if counts.running < counts.desired {
-            let summary = format!("{} of {} replicas run", counts.running, counts.desired);
+            let may_run = |task: &&Task| {
+                has_process(task) && self.down_node(task).is_some_and(Node::runs_unattended)
+            };
+            let verb = if self.slots.iter().flatten().any(may_run) {
+                "are known to run"
+            } else {
+                "run"
+            };
+            let summary = format!("{} of {} replicas {verb}", counts.running, counts.desired);
             Problem {
                 is_error: counts.running == 0,
                 ..self.problem(ProblemKind::MissingReplicas, summary)

@@ -108,6 +108,8 @@ fn of_home(store: &Store, volume: &Volume) -> Option<Problem> {
         format!("{home} has an older state of its data")
     } else if volume.data == VolumeData::Missing {
         format!("its data is missing on {home}")
+    } else if store.node(&volume.node).is_some_and(Node::runs_unattended) {
+        format!("its home {home} has no agent, and its task may still run there")
     } else if state == Some(NodeState::Down) {
         format!("its home {home} is down")
     } else if let Some(problem) = of_deletion(store, volume) {
