@@ -62,6 +62,8 @@ fn row(volume: &VolumeHome, now: Timestamp) -> Row {
     let age = standby
         .frozen_at
         .map(|it| time::age(&it, now).to_lowercase());
+    // A move may have gone to the standby's node. That copy is none until the next cycle.
+    let age = age.filter(|_| standby.node != volume.home);
     let copy = age.map(|age| format!("{} (standby, {age} old)", standby.node));
     let mut messages = Vec::from([volume.message.clone()]);
     messages.retain(|it| !it.is_empty());
