@@ -53,6 +53,30 @@ fn without_a_label_a_drain_moves_the_data_and_no_prune_takes_it() {
 }
 
 #[test]
+fn no_prune_takes_the_volume_of_a_global_service_whose_task_has_ended() {
+    let swarm = Swarm::up(1).unwrap();
+    let flags = format!("--mode=global --restart-condition=none {MOUNT}");
+    let task = swarm.start("agent", 1, &flags).unwrap();
+    let pid = Pid::from_raw(task.pid.try_into().unwrap());
+    kill(pid, Signal::SIGKILL).unwrap();
+
+    let prune = |left: &str| {
+        wait::until("the prunes", CONVERGE_TIMEOUT, || {
+            swarm.run("container prune --force")?;
+            ensure!(swarm.run("ps -aq")?.is_empty(), "a container is left");
+            swarm.run("volume prune --all --force")?;
+            let listed = swarm.run("volume ls -q")?;
+            ensure!(listed == left, "{listed:?}");
+            Ok(())
+        })
+        .unwrap();
+    };
+    prune("data\n");
+    swarm.run("service rm agent").unwrap();
+    prune("");
+}
+
+#[test]
 fn a_small_volume_fails_over_with_its_data_and_later_writes_are_set_aside() {
     let swarm = with_default_heartbeats();
     let rows = data_dir(&swarm, 2).join("rows");
