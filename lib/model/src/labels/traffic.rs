@@ -65,6 +65,14 @@ const GATEWAY: &str = "gateway";
 /// The value of [`AFFINITY`].
 const CLIENT_IP: &str = "client-ip";
 
+/// The allow list of a port that only the nodes' own processes reach.
+pub const LOOPBACK: &str = "127.0.0.1,::1";
+
+/// The name of the allow list of one published port.
+pub fn port_label(port: u32, protocol: &str) -> String {
+    alloc::format!("{PREFIX}{ALLOW}.{port}/{protocol}")
+}
+
 /// Why a label says nothing that can be carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidRule {

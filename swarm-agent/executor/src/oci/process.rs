@@ -89,6 +89,7 @@ pub(crate) fn arguments(spec: &ContainerSpec, image: &ImageDefaults) -> Result<V
     let mut arguments: Vec<String> = match spec.command.as_slice() {
         [] if args.is_empty() => [image.entrypoint.as_slice(), &image.cmd].concat(),
         [] => [image.entrypoint.as_slice(), args].concat(),
+        [single] if single.is_empty() && args.is_empty() => image.cmd.clone(),
         [single] if single.is_empty() => args.to_vec(),
         entrypoint => [entrypoint, args].concat(),
     };
@@ -292,6 +293,7 @@ mod tests {
             ("e", "c", words("x"), "a", "x a"),
             ("", "c d", words(""), "", "c d"),
             ("e", "c", empty_entrypoint.clone(), "a", "a"),
+            ("e", "c", empty_entrypoint.clone(), "", "c"),
         ] {
             let spec = ContainerSpec {
                 command,

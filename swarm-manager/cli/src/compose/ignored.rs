@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::node::{Node, Problem};
+use super::restrictions::{NO_NETWORK, SecurityOption};
 use super::schema::{self, Shape};
 use super::{mounts, translate};
 
@@ -111,13 +112,20 @@ impl Found {
 /// The warnings about fields of which only some values are ignored.
 fn of_values(service: &Node) -> Vec<String> {
     let mut notes = Vec::new();
-    for port in service.items("ports") {
-        let (address, published) = (port.field("host_ip"), port.field("published"));
-        if !matches!(address.as_str(), "" | "0.0.0.0") {
-            notes.push(format!(
-                "Ignoring the address {address} of port {published}: a published port is reachable on every address of every node\n"
-            ));
+    let mode = service.field("network_mode");
+    if !["", NO_NETWORK].contains(&mode.as_str()) {
+        notes.push(format!(
+            "Ignoring network_mode: {mode}: tasks are on the networks of their service\n"
+        ));
+    }
+    for text in service.items("security_opt").iter().filter_map(Node::text) {
+        if SecurityOption::read(text) == SecurityOption::Harmless {
+            notes.push(format!("Ignoring the security option {text}\n"));
         }
+    }
+    let has_no_command = service.get("command").and_then(Node::list);
+    if has_no_command.is_some_and(<[Node]>::is_empty) && service.items("entrypoint").is_empty() {
+        notes.push("Ignoring the empty command: the image's CMD applies\n".to_owned());
     }
     for text in service.items("tmpfs").iter().filter_map(Node::text) {
         if let Ok((mount, ignored)) = mounts::tmpfs(text)

@@ -14,6 +14,7 @@ mod node;
 mod plan;
 mod ports;
 pub(crate) mod read;
+mod restrictions;
 mod schema;
 mod stack;
 mod start_order;
@@ -93,6 +94,7 @@ impl Document {
 
     /// What a swarm honours of the files, and the warnings that name what it ignores.
     pub(crate) fn stack(mut self, name: &str) -> Result<(Stack, Vec<String>), String> {
+        restrictions::check(&self.root)?;
         let notes = ignored::remove(&mut self.root)?;
         Ok((Stack::new(name, self)?, distinct(notes)))
     }

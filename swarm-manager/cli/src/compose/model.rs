@@ -25,7 +25,8 @@ pub(super) struct Project {
 pub(super) struct Service {
     pub(super) image: String,
     pub(super) command: Vec<String>,
-    pub(super) entrypoint: Vec<String>,
+    /// An empty one removes the image's.
+    pub(super) entrypoint: Option<Vec<String>>,
     pub(super) environment: Texts,
     pub(super) labels: Texts,
     pub(super) hostname: String,
@@ -45,11 +46,13 @@ pub(super) struct Service {
     pub(super) dns_opt: Vec<String>,
     pub(super) cap_add: Vec<String>,
     pub(super) cap_drop: Vec<String>,
+    pub(super) security_opt: Vec<String>,
     pub(super) sysctls: Texts,
     pub(super) ulimits: BTreeMap<String, Limit>,
     pub(super) oom_score_adj: Option<i64>,
     pub(super) healthcheck: Option<Check>,
     pub(super) logging: Option<Driver>,
+    pub(super) network_mode: String,
     pub(super) networks: BTreeMap<String, Attachment>,
     /// `ports.rs` reads them.
     ports: IgnoredAny,

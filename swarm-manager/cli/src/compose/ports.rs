@@ -2,8 +2,11 @@
 //! counted.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use swarm_api::swarm::endpoint::PortConfig;
+use swarm_model::labels::traffic::{LOOPBACK, port_label};
+use swarm_model::types::Labels;
 
 use super::limits;
 use super::node::{Node, Problem};
@@ -115,5 +118,46 @@ pub(super) fn of(service: &Node) -> Vec<PortConfig> {
         }));
     }
     all.sort_by_key(|port| (port.published_port, port.target_port));
+    // A file may name a port once for each IP family.
+    all.dedup_by(|port, earlier| port == earlier && port.published_port != 0);
     all
+}
+
+/// The numbers and protocols that an item publishes.
+pub(super) fn published(item: &Node) -> Vec<(u32, String)> {
+    let ports = ranges(item).into_iter().flat_map(|ranges| ranges.ports());
+    ports
+        .map(|port| (port.published_port, port.protocol))
+        .collect()
+}
+
+/// Whether a port is published on the loopback interface alone.
+pub(super) fn is_on_loopback(port: &Node) -> bool {
+    host_ip(port).is_some_and(|address| address.is_loopback())
+}
+
+/// The address of an item, if it has a valid one.
+pub(super) fn host_ip(port: &Node) -> Option<IpAddr> {
+    let address: IpAddr = port
+        .field("host_ip")
+        .trim_matches(['[', ']'])
+        .parse()
+        .ok()?;
+    Some(address.to_canonical())
+}
+
+/// The allow lists that keep a service's loopback ports from all other machines.
+pub(super) fn loopback_lists(service: &Node) -> Labels {
+    let items = service.items("ports").iter();
+    let (loopback, others): (Vec<_>, Vec<_>) = items.partition(|item| is_on_loopback(item));
+    if loopback.is_empty() {
+        return Labels::new();
+    }
+
+    let open: BTreeSet<_> = others.into_iter().flat_map(published).collect();
+    let closed = loopback.into_iter().flat_map(published);
+    closed
+        .filter(|port| !open.contains(port))
+        .map(|(number, protocol)| (port_label(number, &protocol), LOOPBACK.to_owned()))
+        .collect()
 }

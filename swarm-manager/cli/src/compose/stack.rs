@@ -7,7 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
 use swarm_api::container::spec::{
-    ConfigReference, ContainerSpec, DnsConfig, Healthcheck, ReferenceFile, SecretReference, Ulimit,
+    ConfigReference, ContainerSpec, DnsConfig, Healthcheck, Privileges, ReferenceFile,
+    SecretReference, Ulimit,
 };
 use swarm_api::network::{Ipam, IpamConfig, NetworkCreate};
 use swarm_api::swarm::endpoint::EndpointSpec;
@@ -26,9 +27,10 @@ use super::model::{
     Stored, Texts, Update,
 };
 use super::node::{Node, Problem};
+use super::restrictions::{NO_NETWORK, SecurityOption};
 use super::{Document, mounts, ports};
-use crate::values::capabilities_of;
 use crate::values::input::MAX_CONTENT;
+use crate::values::{capabilities_of, entrypoint};
 
 /// The label of every object of a stack. Its value is the stack's name.
 pub(crate) const NAMESPACE: &str = swarm_model::types::STACK_LABEL;
@@ -104,7 +106,8 @@ impl Stack {
         for (_, service) in self.document.root.members("services") {
             let names = service.members("networks").map(|(name, _)| name);
             used.extend(names.filter(|name| self.is_network(name)).cloned());
-            if service.members("networks").next().is_none() {
+            let has_none = service.field("network_mode") == NO_NETWORK;
+            if service.members("networks").next().is_none() && !has_none {
                 used.insert(DEFAULT_NETWORK.to_owned());
             }
         }
@@ -210,6 +213,7 @@ impl Stack {
         let deploy = &service.deploy;
         let mut labels = self.labels(&deploy.labels);
         labels.insert(IMAGE.to_owned(), service.image.clone());
+        labels.extend(ports::loopback_lists(node));
         let logging = service.logging.as_ref();
         Ok(ServiceSpec {
             name: self.scoped(name),
@@ -268,7 +272,8 @@ impl Stack {
         Ok(ContainerSpec {
             image: service.image.clone(),
             labels: self.labels(&service.labels),
-            command: service.entrypoint.clone(),
+            command: service.entrypoint.clone().map_or_default(entrypoint),
+            privileges: privileges(service),
             args: service.command.clone(),
             hostname: service.hostname.clone(),
             env: service.environment.iter().map(variable).collect(),
@@ -333,6 +338,13 @@ impl Stack {
         name: &str,
         service: &Service,
     ) -> Result<Vec<NetworkAttachmentConfig>, String> {
+        if service.network_mode == NO_NETWORK {
+            return Ok(vec![NetworkAttachmentConfig {
+                target: NO_NETWORK.to_owned(),
+                ..NetworkAttachmentConfig::default()
+            }]);
+        }
+
         let default = [(DEFAULT_NETWORK.to_owned(), Attachment::default())].into();
         let networks = if service.networks.is_empty() {
             &default
@@ -366,6 +378,19 @@ impl Stack {
 /// Whether every node has this network. Services have no names on such networks.
 pub(crate) fn is_predefined(network: &str) -> bool {
     matches!(network, "bridge" | "host" | "none" | "default")
+}
+
+/// The last `no-new-privileges` counts.
+fn privileges(service: &Service) -> Option<Privileges> {
+    let mut options = service.security_opt.iter().rev();
+    let is_set = options.find_map(|text| match SecurityOption::read(text) {
+        SecurityOption::NoNewPrivileges(is_set) => Some(is_set),
+        SecurityOption::Harmless | SecurityOption::Restricting => None,
+    });
+    is_set?.then(|| Privileges {
+        no_new_privileges: true,
+        ..Privileges::default()
+    })
 }
 
 /// `name:address` as the line of a `hosts` file.

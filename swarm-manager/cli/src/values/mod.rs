@@ -48,3 +48,12 @@ pub(crate) fn capabilities_of(names: &[String]) -> BTreeSet<String> {
     };
     names.iter().map(spell).collect()
 }
+
+/// An entrypoint that the user has given. The API takes an empty list for the image's, and one empty
+/// word for none.
+pub(crate) fn entrypoint(words: Vec<String>) -> Vec<String> {
+    if words.is_empty() {
+        return vec![String::new()];
+    }
+    words
+}

@@ -177,7 +177,7 @@ pub(in crate::compose) fn port(node: &Node, _: &mut Notes) -> Long {
 }
 
 /// `[SOURCE:]TARGET[:OPTION,...]`.
-pub(in crate::compose) fn mount(node: &Node, notes: &mut Notes) -> Long {
+pub(in crate::compose) fn mount(node: &Node, _: &mut Notes) -> Long {
     of_text(node, |text| {
         let invalid = |why: &str| format!("invalid spec: {text}: {why}");
         let (source, target, options) = match *text.splitn(4, ':').collect::<Vec<_>>() {
@@ -196,15 +196,12 @@ pub(in crate::compose) fn mount(node: &Node, notes: &mut Notes) -> Long {
             long.set("source", node.scalar(source));
         }
         long.set("target", node.scalar(target));
-        let mut options: Vec<_> = options.split(',').collect();
-        options.retain(|option| !set_mount_option(&mut long, option));
-        if !options.is_empty() {
-            let options = options.join(", ");
-            notes.push(format!(
-                "Ignoring unsupported options of the mount {target}: {options}\n"
-            ));
+        // An unknown option may be a misspelt `ro`.
+        let mut options = options.split(',');
+        match options.find(|option| !set_mount_option(&mut long, option)) {
+            Some(unknown) => Err(invalid(&format!("unknown option {}", quoted(unknown)))),
+            None => Ok(long),
         }
-        Ok(long)
     })
 }
 

@@ -215,10 +215,10 @@ fn what_a_swarm_does_not_honour_is_named() {
             "container_name: c",
             "deprecated options:\n\ncontainer_name: Setting",
         ),
-        (
-            "ports: ['0.0.0.0:82:80', '127.0.0.1:81:80']",
-            "the address 127.0.0.1 of port 81",
-        ),
+        ("network_mode: host", "network_mode: host"),
+        ("security_opt: ['label:disable']", "the security option"),
+        ("command: []", "the empty command"),
+        ("ipc: 'service:db'", "unsupported options: ipc\n"),
         (
             "networks: {n: {ipv4_address: 10.0.0.9}}",
             "unsupported options of services.web.networks.n: ipv4_address\n",
@@ -226,10 +226,6 @@ fn what_a_swarm_does_not_honour_is_named() {
         (
             "tmpfs: /t:uid=7,noatime",
             "unsupported options of the tmpfs /t: uid=7, noatime\n",
-        ),
-        (
-            "volumes: ['v:/v:r0']",
-            "unsupported options of the mount /v: r0\n",
         ),
     ] {
         let found = notes(fields);

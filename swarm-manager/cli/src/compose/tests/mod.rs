@@ -4,6 +4,7 @@ mod accepted;
 mod limits;
 mod merging;
 mod refused;
+mod restrictions;
 mod translated;
 mod uploaded;
 

@@ -94,9 +94,17 @@ fn sample(shape: &Shape) -> Option<Value> {
         Shape::Named(member) => json!({"k": sample(member)?}),
         Shape::Fields(fields) => {
             let read_earlier = ["env_file", "extends", "include", "profiles"];
+            let has_few_values = [
+                "host_ip",
+                "ipc",
+                "isolation",
+                "network_mode",
+                "security_opt",
+                "userns_mode",
+            ];
             let fields = fields
                 .iter()
-                .filter(|(name, _)| !read_earlier.contains(name));
+                .filter(|(name, _)| !read_earlier.contains(name) && !has_few_values.contains(name));
             fields
                 .filter_map(|(name, shape)| Some((*name, sample(shape)?)))
                 .collect()

@@ -58,6 +58,10 @@ impl Engine {
         if options.no_entrypoint {
             image.entrypoint.clear();
         }
+        // Unlike a task, a container with the entrypoint `[""]` loses the image's CMD too.
+        if setup.spec.command == [""] {
+            image.cmd.clear();
+        }
         if !options.shell.is_empty() {
             image.shell.clone_from(&options.shell);
         }
