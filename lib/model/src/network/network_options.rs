@@ -84,6 +84,15 @@ pub fn resembles_encrypted(name: &str) -> bool {
     name.to_ascii_lowercase().contains("encrypt")
 }
 
+/// Whether an option would close a bridge network. Compose files for one host have such options.
+fn restricts_bridge(name: &str, value: &str) -> bool {
+    match name.strip_prefix("com.docker.network.bridge.") {
+        Some("enable_icc" | "enable_ip_masquerade") => boolean(value) == Some(false),
+        Some("host_binding_ipv4") => value != "0.0.0.0",
+        Some(_) | None => false,
+    }
+}
+
 /// Refuses options of an overlay network that have an effect in Docker and would have none here.
 pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in options {
@@ -95,7 +104,10 @@ pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
                 ));
             }
             ENCRYPTED => {}
-            name if UNSUPPORTED.contains(&name) || resembles_encrypted(name) => {
+            name if UNSUPPORTED.contains(&name)
+                || resembles_encrypted(name)
+                || restricts_bridge(name, value) =>
+            {
                 return Err(format!(
                     "network option {name} is not supported: overlay networks have the options {MTU} and {ENCRYPTED}"
                 ));

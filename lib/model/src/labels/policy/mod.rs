@@ -16,7 +16,7 @@ mod rule;
 mod tests;
 pub mod unmatched;
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 pub use self::domain::{DomainPattern, has_domains, is_dns_name};
 pub use self::rule::{Identity, Party, Ports, Rule, Selector, digest, split_ports};
@@ -75,6 +75,28 @@ pub(super) fn dropped_rules(earlier: &Labels, wanted: &Labels) -> Labels {
         ([ALLOW, EGRESS].into_iter()).any(|base| name.starts_with(base) && is_dropped(base))
     });
     rules
+}
+
+/// The label whose enforced rules in `wanted` forbid traffic that those in `earlier` let pass. Rules
+/// are compared by their text.
+pub fn tightened(earlier: &Labels, wanted: &Labels) -> Option<&'static str> {
+    fn enforced<'l>(labels: &'l Labels, base: &str) -> Option<BTreeSet<&'l str>> {
+        let mut lists = labels
+            .iter()
+            .filter(|(name, _)| name.starts_with(base))
+            .peekable();
+        let is_audited = labels.get(MODE).is_some_and(|mode| mode == "audit");
+        lists.peek().filter(|_| !is_audited)?;
+
+        let rules = lists.flat_map(|(_, value)| swarm_go::value::list(value));
+        Some(rules.filter(|rule| *rule != "none").collect())
+    }
+
+    [ALLOW, EGRESS, ISOLATE].into_iter().find(|base| {
+        enforced(wanted, base).is_some_and(|wanted| {
+            enforced(earlier, base).is_none_or(|earlier| !earlier.is_subset(&wanted))
+        })
+    })
 }
 
 /// The [`digest`] of each label.

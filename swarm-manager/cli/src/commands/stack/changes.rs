@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 use swarm_api::network::{NetworkCreate, NetworkResource};
-use swarm_model::network_options::ENCRYPTED;
+use swarm_model::labels::policy;
+use swarm_model::network_options::{ENCRYPTED, is_encrypted};
 use swarm_model::types::NetworkDriver;
 
 /// The option that the managers add to every network.
@@ -27,6 +28,24 @@ pub(super) fn ignored(known: &NetworkResource, wanted: &NetworkCreate) -> Option
              give it another name, or remove the stack first"
         )
     })
+}
+
+/// The restriction that a file gives a network, and that the existing one lacks.
+pub(super) fn missing_restriction(
+    known: &NetworkResource,
+    wanted: &NetworkCreate,
+) -> Option<String> {
+    let options = known.options.clone().unwrap_or_default();
+    if wanted.internal && !known.internal {
+        return Some("internal".into());
+    }
+    if is_encrypted(&wanted.options) && !is_encrypted(&options) {
+        return Some(ENCRYPTED.into());
+    }
+
+    let labels = known.labels.clone().unwrap_or_default();
+    let label = policy::tightened(&labels, &wanted.labels)?;
+    Some(format!("the label {label}"))
 }
 
 /// The fields of a Compose file in which a network differs from the one that exists. Addresses that
@@ -119,6 +138,41 @@ mod tests {
         let new = json!({"Name": "a", "Labels": {"x": "1", "y": "2"}, "Mode": {"Replicas": 2}, "Env": ["A=c"], "Tty": false});
         assert_eq!(between(&old, &new), ["Env", "Labels.y", "Mode.Replicas"]);
         assert!(between(&new, &new).is_empty());
+    }
+
+    #[test]
+    fn only_a_tightening_counts_as_a_missing_restriction() {
+        let isolated = |rules| json!({"Labels": {"swarm.policy.isolate": rules}});
+        let audited =
+            json!({"Labels": {"swarm.policy.isolate": "a", "swarm.policy.mode": "audit"}});
+        let encrypted = json!({"Options": {"encrypted": ""}});
+        let (internal, plain) = (json!({"Internal": true}), json!({}));
+
+        for (known, wanted, expected) in [
+            (&plain, &internal, Some("internal")),
+            (&plain, &encrypted, Some("encrypted")),
+            (&plain, &isolated("a"), Some("swarm.policy.isolate")),
+            (
+                &isolated("a,b"),
+                &isolated("a"),
+                Some("swarm.policy.isolate"),
+            ),
+            (&audited, &isolated("a"), Some("swarm.policy.isolate")),
+            (&isolated("a"), &isolated("b, a"), None),
+            (&isolated("a"), &plain, None),
+            (&plain, &audited, None),
+            (&internal, &plain, None),
+            (&encrypted, &json!({"Options": {"encrypted": "true"}}), None),
+        ] {
+            let found = missing_restriction(
+                &serde_json::from_value(known.clone()).unwrap(),
+                &serde_json::from_value(wanted.clone()).unwrap(),
+            );
+            let found = found
+                .as_deref()
+                .and_then(|text| text.split(' ').next_back());
+            assert_eq!(found, expected, "{known} to {wanted}");
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use swarm_model::labels::start;
 use swarm_model::types::{FileKind, Labels, UserRole};
 
 use super::ports::{self, Holders};
-use super::release;
+use super::{changes, release};
 use crate::BINARY;
 use crate::app::App;
 use crate::commands::labels::annotations;
@@ -137,16 +137,22 @@ fn networks(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> 
         return Err(stack.refusal(&["networks", key], &text));
     }
     for Planned { key, spec } in &plan.networks {
-        let labels = swarm
-            .network(&spec.name)
-            .map(|it| it.labels.clone().unwrap_or_default());
-        if labels.is_some_and(|labels| !belongs(&labels, stack)) {
-            let text = format!(
-                "network with name {} already exists outside this stack: declare it as external, or give it another name",
-                spec.name
-            );
-            return Err(stack.refusal(&["networks", key], &text));
-        }
+        let name = &spec.name;
+        let Some(known) = swarm.network(name) else {
+            continue;
+        };
+        let text = if !belongs(&known.labels.clone().unwrap_or_default(), stack) {
+            format!(
+                "network with name {name} already exists outside this stack: declare it as external, or give it another name"
+            )
+        } else if let Some(missing) = changes::missing_restriction(known, spec) {
+            format!(
+                "network {name} exists, and cannot be changed to apply {missing}: give it another name in the file, which moves the services to a new network"
+            )
+        } else {
+            continue;
+        };
+        return Err(stack.refusal(&["networks", key], &text));
     }
     Ok(())
 }

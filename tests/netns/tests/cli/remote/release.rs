@@ -106,13 +106,11 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
                 plan.contains(&label) && !plan.contains("shop_key"),
                 "{plan}"
             );
-            let printed = laptop.ok(&format!(
-                "INTERNAL=true RELEASE={next} {deploy} --detach=false 2>&1"
-            ));
-            assert!(
-                printed.contains("Ignoring changed options of network shop_back: internal."),
-                "{printed}"
+            laptop.fails(
+                &format!("INTERNAL=true RELEASE={next} {deploy}"),
+                "cannot be changed to apply internal",
             );
+            laptop.ok(&format!("RELEASE={next} {deploy} --detach=false"));
             let log = laptop.ok("docker -c ci service logs shop_migrate");
             assert!(log.contains("migrated"), "{log}");
         }
