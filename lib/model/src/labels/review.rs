@@ -1,6 +1,6 @@
-//! Judges the labels of an object by the [table]. An invalid value is refused. A
-//! label without effect gets a warning that names the right form, unless its prefix is reserved on
-//! that kind of object: earlier releases accepted such labels, and other tools use `swarm.` too.
+//! Judges the labels of an object by the [table]. An invalid value is refused, and so is a misspelt
+//! or misplaced label of ours that a request adds. One that an object has from an earlier release, or
+//! that may be another tool's, gets a warning that names the right form.
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -24,10 +24,68 @@ pub fn check(kind: Kind, labels: &Labels) -> Result<(), String> {
                 parse(&[(name.clone(), value.clone())].into())?;
             }
         } else if kind.reserved().iter().any(|it| name.starts_with(it)) {
-            return Err(mistake(kind, name).unwrap_or_else(|| format!("label {name} is not known")));
+            return Err(mistake(kind, name)
+                .or_else(|| unknown(name))
+                .unwrap_or_default());
         }
     }
     Ok(())
+}
+
+/// Refuses the labels that were meant as ours and have no effect, except those that `is_accepted`.
+pub fn check_added(
+    kind: Kind,
+    labels: &Labels,
+    is_accepted: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    let added = labels.keys().filter(|name| !is_accepted(name));
+    let mut meant = added.filter(|name| is_meant(kind, name));
+    meant
+        .find_map(|name| mistake(kind, name).or_else(|| unknown(name)))
+        .map_or(Ok(()), Err)
+}
+
+/// The same for a service, its containers and its volumes. A file may give one list of labels to both
+/// the service and its containers.
+pub fn check_added_to_service(
+    spec: &ServiceSpec,
+    stored: Option<&ServiceSpec>,
+) -> Result<(), String> {
+    let (own, container) = (&spec.annotations.labels, &spec.task.container);
+    let is_also = |kind, labels: &Labels, name: &str| {
+        labels.contains_key(name) && table::find(name).is_some_and(|label| label.of.contains(&kind))
+    };
+
+    check_added(Kind::Service, own, |name| {
+        stored.is_some_and(|stored| stored.annotations.labels.contains_key(name))
+            || is_also(Kind::Task, &container.labels, name)
+    })?;
+    check_added(Kind::Task, &container.labels, |name| {
+        stored.is_some_and(|stored| stored.task.container.labels.contains_key(name))
+            || is_also(Kind::Service, own, name)
+    })?;
+
+    volume_labels(container).try_for_each(|labels| {
+        check_added(Kind::Volume, labels, |name| {
+            let stored = stored.map(|stored| &stored.task.container);
+            let mut earlier = stored.into_iter().flat_map(volume_labels);
+            earlier.any(|labels| labels.contains_key(name))
+        })
+    })
+}
+
+/// Whether a name is too close to our labels to be another tool's.
+fn is_meant(kind: Kind, name: &str) -> bool {
+    if table::find(name).is_some() {
+        // Compose runs stack files too, and gives containers the labels of services.
+        return kind != Kind::Container;
+    }
+    kind.claimed().iter().any(|prefix| name.starts_with(prefix))
+        || (name.starts_with("swarm.") && near_miss::nearest(name).is_some())
+}
+
+fn unknown(name: &str) -> Option<String> {
+    (table::find(name).is_none()).then(|| format!("label {name} is not known"))
 }
 
 /// A warning for each label that is misspelt, is empty, or belongs to another kind of object.
@@ -61,19 +119,9 @@ pub fn service_warnings(spec: &ServiceSpec, existing: &[Annotations]) -> Vec<Str
     found
 }
 
-/// The warning about a label of a service that was meant as one of ours, and has no effect. Docker's
-/// client does not print the warnings of a stack's new services.
+/// The warning about such a label that a service has from an earlier release.
 pub fn ignored_label(spec: &ServiceSpec) -> Option<String> {
-    let is_meant =
-        |name: &&String| name.starts_with("swarm.") && near_miss::nearest(name).is_some();
-    let first = |kind, labels: &Labels| {
-        labels
-            .keys()
-            .filter(is_meant)
-            .find_map(|it| mistake(kind, it))
-    };
-    first(Kind::Service, &spec.annotations.labels)
-        .or_else(|| first(Kind::Task, &spec.task.container.labels))
+    check_added_to_service(spec, None).err()
 }
 
 /// The warnings about a network.
@@ -110,10 +158,17 @@ pub fn container_warnings(container: &Definition, bypass: Option<&NetworkDriver>
 }
 
 fn volume_warnings(container: &ContainerSpec) -> impl Iterator<Item = String> {
-    container.mounts.iter().flat_map(|mount| match &mount.kind {
-        MountKind::Volume(volume) => warnings(Kind::Volume, &volume.labels),
-        MountKind::Bind(_) | MountKind::Tmpfs(_) => Vec::new(),
-    })
+    volume_labels(container).flat_map(|labels| warnings(Kind::Volume, labels))
+}
+
+fn volume_labels(container: &ContainerSpec) -> impl Iterator<Item = &Labels> {
+    container
+        .mounts
+        .iter()
+        .filter_map(|mount| match &mount.kind {
+            MountKind::Volume(volume) => Some(&volume.labels),
+            MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
+        })
 }
 
 /// Why a label has no effect on this kind of object. `None` if it has one, or is another tool's.

@@ -92,6 +92,19 @@ impl Kind {
             Self::Volume | Self::Engine | Self::Secret | Self::Swarm => &[],
         }
     }
+
+    /// Under these prefixes a request may add no unknown label. Stored objects keep theirs.
+    pub(super) const fn claimed(self) -> &'static [&'static str] {
+        match self {
+            Self::Service | Self::Task => {
+                &[cron::PREFIX, sleep::PREFIX, start::PREFIX, "swarm.volume."]
+            }
+            Self::Container => &[traffic::PREFIX],
+            Self::Network => &["swarm.network.", traffic::PREFIX],
+            Self::Secret => &["swarm.backup."],
+            Self::Volume | Self::Node | Self::Engine | Self::Swarm => &[],
+        }
+    }
 }
 
 /// Reads a map that has only this label, and says what is wrong with it.

@@ -6,7 +6,10 @@ use proptest::prelude::*;
 
 use super::{
     policy::unmatched::{self, Services},
-    review::{check, container_warnings, form, network_warnings, service_warnings, warnings},
+    review::{
+        check, check_added, check_added_to_service, container_warnings, form, network_warnings,
+        service_warnings, warnings,
+    },
     table::{Kind, LABELS, find},
 };
 use crate::{
@@ -139,6 +142,44 @@ fn a_label_on_the_wrong_object_is_refused_only_under_a_reserved_prefix() {
         let found = refusal.map_or_else(|| warnings(kind, &labels), |text| vec![text]);
         assert_says(&found, expected, label);
     }
+}
+
+#[test]
+fn a_request_adds_no_label_of_ours_that_would_have_no_effect() {
+    use Kind::{Container, Network, Node, Secret, Service, Task, Volume};
+    for (kind, label, expected) in [
+        (Task, "cron.schedule", "deploy.labels"),
+        (Service, "cron.schedulee", "did you mean"),
+        (Service, "volume.replicate", "is not known"),
+        (Service, "node.wiat", "did you mean"),
+        (Service, "container.devices", "--container-label"),
+        (Container, "traffic.alow", "did you mean"),
+        (Network, "network.encrypted", "--opt encrypted"),
+        (Network, "traffic.allow", "set it on a service"),
+        (Volume, "volume.standby", "set it on a service"),
+        (Secret, "backup.schedulee", "did you mean"),
+        (Service, "cron.schedule", ""),
+        (Service, "cronjob.schedule", ""),
+        (Service, "import.id", ""),
+        (Container, "cron.schedule", ""),
+        (Container, "traffic.prefer", ""),
+        (Node, "volume.db", ""),
+    ] {
+        let labels = labels(&format!("swarm.{label}=x"));
+        let refusal = check_added(kind, &labels, |_| false).err();
+        assert_says(&Vec::from_iter(refusal), expected, label);
+    }
+}
+
+#[test]
+fn a_service_keeps_its_stored_labels_and_may_repeat_its_own_on_its_containers() {
+    let mut spec = ServiceSpec::default();
+    spec.task.container.labels = labels("swarm.cron.schedule=@daily");
+    assert!(check_added_to_service(&spec, None).is_err());
+    assert_eq!(check_added_to_service(&spec, Some(&spec)), Ok(()));
+
+    spec.annotations.labels = spec.task.container.labels.clone();
+    assert_eq!(check_added_to_service(&spec, None), Ok(()));
 }
 
 #[test]

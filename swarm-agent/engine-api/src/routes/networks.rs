@@ -16,7 +16,7 @@ use swarm_api::{
 };
 use swarm_model::{
     error::Code,
-    labels::review,
+    labels::{review, table::Kind},
     local_networks::{NetworkRecord, find_config},
     requests::{TaskScope, find_network_among},
     types::Network,
@@ -326,6 +326,8 @@ async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
     }
     network::check_name(&name)?;
     let spec = request.into_core()?;
+    review::check_added(Kind::Network, &spec.annotations.labels, |_| false)
+        .map_err(HttpError::invalid)?;
     // A swarm without a quorum does not keep this node from having networks.
     let of_swarm = swarm_networks(api).await.unwrap_or_default();
     if of_swarm.iter().any(|it| it.spec.annotations.name == name) {

@@ -87,6 +87,7 @@ async fn create(
         request.labels.insert(ANONYMOUS.to_owned(), String::new());
     }
     audit::named(&request.name);
+    review::check_added(Kind::Volume, &request.labels, |_| false).map_err(HttpError::invalid)?;
     let (volume, is_new) = volume_host.create_volume(request).await?;
     if is_new {
         let warnings = review::warnings(Kind::Volume, &volume.labels);

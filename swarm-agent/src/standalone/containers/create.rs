@@ -43,6 +43,8 @@ impl Containers {
         let (definition, mut warnings) = request.definition()?;
         // Not in `definition`, which also reads the requests that earlier releases have stored.
         review::check(Kind::Container, &request.labels).map_err(HttpError::invalid)?;
+        review::check_added(Kind::Container, &request.labels, |_| false)
+            .map_err(HttpError::invalid)?;
         let bypass = self.bypassing_driver(&definition);
         warnings.extend(review::container_warnings(&definition, bypass.as_ref()));
         let bytes = random()

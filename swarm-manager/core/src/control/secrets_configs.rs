@@ -26,6 +26,7 @@ pub fn create_file(
 ) -> Result<(FileId, Transaction), ControlError> {
     sizes::object(kind.name(), &spec.annotations, None)?;
     validate::file_spec(kind, &spec)?;
+    validate::labels(Kind::Secret, &spec.annotations.labels, None)?;
     validate::backups::check_file(store, kind, &spec)?;
     validate::backups::check_new_content(store, &spec, &spec.data)?;
     let name = &spec.annotations.name;
@@ -62,7 +63,8 @@ pub fn update_file(
         return Err(ControlError::new(Code::InvalidArgument, text));
     }
     sizes::object(kind.name(), &spec.annotations, Some(&file.spec.annotations))?;
-    validate::labels(Kind::Secret, &spec.annotations.labels)?;
+    let stored = Some(&file.spec.annotations.labels);
+    validate::labels(Kind::Secret, &spec.annotations.labels, stored)?;
     file.spec
         .annotations
         .labels

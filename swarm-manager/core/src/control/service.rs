@@ -30,7 +30,7 @@ pub fn create_service(
     rng: &mut dyn Random,
 ) -> Result<(ServiceId, Transaction), ControlError> {
     sizes::service(&spec, None)?;
-    validate::service_spec(&spec)?;
+    validate::service_spec(&spec, None)?;
     check_service_etc_files(&spec, None)?;
     let name = &spec.annotations.name;
     if store.service_by_name(name).is_some() {
@@ -79,7 +79,7 @@ pub fn update_service(
     let wanted = if rollback { previous(current)? } else { &spec };
     sizes::service(wanted, Some(&current.spec))?;
     if !rollback {
-        validate::service_spec(wanted)?;
+        validate::service_spec(wanted, Some(&current.spec))?;
         check_schedule(wanted, now)?;
         check_service_etc_files(wanted, Some(&current.spec))?;
     }

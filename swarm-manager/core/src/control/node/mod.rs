@@ -151,7 +151,8 @@ pub fn update_node(
     let node = current(store, id)?;
     check_version(version, node.meta)?;
     sizes::object("node", &spec, Some(&node.spec))?;
-    validate::labels(Kind::Node, &spec.annotations.labels)?;
+    let stored = Some(&node.spec.annotations.labels);
+    validate::labels(Kind::Node, &spec.annotations.labels, stored)?;
     if node.spec.role == Role::Manager && spec.role == Role::Worker {
         check_demotion(store, id, unreachable)?;
     }

@@ -68,17 +68,32 @@ pub(in crate::control) fn name(name: &str) -> Result<(), ControlError> {
 }
 
 /// Labels have keys, and ours can be read.
-pub(in crate::control) fn labels(kind: Kind, labels: &Labels) -> Result<(), ControlError> {
+fn label_values(kind: Kind, labels: &Labels) -> Result<(), ControlError> {
     if labels.contains_key("") {
         return Err(invalid("label key must not be empty"));
     }
     review::check(kind, labels).map_err(invalid)
 }
 
-/// Checks the specification of a service.
-pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), ControlError> {
+/// Checks the labels of an object that has had the `stored` ones.
+pub(in crate::control) fn labels(
+    kind: Kind,
+    labels: &Labels,
+    stored: Option<&Labels>,
+) -> Result<(), ControlError> {
+    label_values(kind, labels)?;
+    let is_stored = |name: &str| stored.is_some_and(|stored| stored.contains_key(name));
+    review::check_added(kind, labels, is_stored).map_err(invalid)
+}
+
+/// Checks the specification of a service that has had the `stored` one.
+pub(in crate::control) fn service_spec(
+    spec: &ServiceSpec,
+    stored: Option<&ServiceSpec>,
+) -> Result<(), ControlError> {
     name(&spec.annotations.name)?;
-    labels(Kind::Service, &spec.annotations.labels)?;
+    label_values(Kind::Service, &spec.annotations.labels)?;
+    review::check_added_to_service(spec, stored).map_err(invalid)?;
     container(&spec_templates::example(spec).map_err(invalid)?)?;
     task_spec(&spec.task)?;
     let endpoint = spec.endpoint.clone().unwrap_or_default();
@@ -254,7 +269,7 @@ pub(in crate::control) fn file_spec(kind: FileKind, spec: &FileSpec) -> Result<(
             "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]",
         ));
     }
-    labels(Kind::Secret, &spec.annotations.labels)?;
+    label_values(Kind::Secret, &spec.annotations.labels)?;
     if let Some(driver) = &spec.driver {
         let refusal = match kind {
             FileKind::Config => "a config cannot have a driver",
@@ -418,7 +433,7 @@ pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), Control
         return Err(invalid("ingress network cannot be attachable"));
     }
     network_name(&spec.annotations.name)?;
-    labels(Kind::Network, &spec.annotations.labels)?;
+    labels(Kind::Network, &spec.annotations.labels, None)?;
     network_driver(spec).map_err(invalid)?;
     network_plugins::check_ipam(spec).map_err(invalid)?;
     spec.check_families().map_err(invalid)?;

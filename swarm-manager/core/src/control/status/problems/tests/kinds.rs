@@ -448,7 +448,7 @@ const OF_SERVICES: &[Row] = &[
         |it| it.fail(Controller::Devices), |it| it.settle(Controller::Devices)),
     (IgnoredLabel, "job: a label is misspelt or misplaced: label swarm.cron.schedules is not known, and has no effect: did you mean swarm.cron.schedule?",
         |it| it.job.spec.annotations.labels = [("swarm.cron.schedules".into(), "@daily".into())].into(),
-        |it| it.job.spec.annotations.labels = [("swarm.cron.enable".into(), "true".into())].into()),
+        |it| it.job.spec.annotations.labels = [("swarm.cronjob.enable".into(), "true".into())].into()),
     (ProblemKind::MembersTogether, "web: 2 of its members are on n1, and n2 has none",
         |it| it.place_members(["n1", "n1"]), |it| it.place_members(["n1", "n2"])),
     (JobFailed, "job: the last run has failed",
