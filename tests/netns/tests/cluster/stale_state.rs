@@ -45,6 +45,34 @@ fn kill_manager(host: &Host) -> i32 {
 }
 
 #[test]
+fn a_forced_cluster_takes_the_given_settings_and_keeps_the_others() {
+    let swarm = Swarm::up(1).unwrap();
+    let force = |flags: &[&str]| init(swarm.manager(), &[&["--force-new-cluster"], flags].concat());
+    let settings = || {
+        let spec =
+            "{{.Orchestration.TaskHistoryRetentionLimit}},{{.EncryptionConfig.AutoLockManagers}}";
+        let format = format!("--format={{{{with .Swarm.Cluster.Spec}}}}{spec}{{{{end}}}}");
+        swarm.manager().swarm(&["info", &format]).unwrap()
+    };
+
+    let refused = force(&["--task-history-limit=9", "--data-path-port=5789"]).unwrap_err();
+    assert!(format!("{refused:#}").contains("cannot apply --data-path-port"));
+    assert_eq!(settings(), "5,false\n");
+
+    let printed = force(&[
+        "--autolock",
+        "--task-history-limit=9",
+        "--availability=drain",
+    ])
+    .unwrap();
+    assert!(printed.contains("SWMKEY-1-"), "{printed}");
+    force(&[]).unwrap();
+    assert_eq!(settings(), "9,true\n");
+    let availability = swarm.run("node ls --format={{.Availability}}").unwrap();
+    assert_eq!(availability, "Drain\n");
+}
+
+#[test]
 fn the_last_manager_forces_a_new_cluster_with_its_state() {
     let mut swarm = Swarm::up_with_defaults(2, 2).unwrap();
     let tasks = swarm

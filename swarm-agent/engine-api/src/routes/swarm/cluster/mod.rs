@@ -1,6 +1,7 @@
 //! `/swarm` and below: making, joining, leaving and changing the cluster.
 
 pub(super) mod backup;
+mod forced;
 mod ingress_address;
 pub(super) mod off_site;
 pub(crate) mod problems;
@@ -53,7 +54,13 @@ pub(crate) fn availability(text: &str) -> Result<Availability, ApiError> {
 pub(crate) async fn init(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let request = InitRequest::from_json(&body)?;
-    preconditions::check_init(&api.swarm.membership().await, request.force_new_cluster)?;
+    let membership = api.swarm.membership().await;
+    preconditions::check_init(&membership, request.force_new_cluster)?;
+    let is_rebuilt = request.force_new_cluster && membership.state != MembershipState::Inactive;
+    if is_rebuilt {
+        forced::check(&request)?;
+    }
+
     let addresses = api.swarm.addresses().await?;
     let listen = address::listen_address(&request.listen_addr, &addresses)?;
     let init = HostInit {
@@ -64,11 +71,20 @@ pub(crate) async fn init(State(api): State<Api>, request: Request) -> HandlerRes
         availability: availability(&request.availability)?,
         address_pools: request.pools()?,
         subnet_size: request.subnet_size(),
-        spec: request.spec.into_core(&types::ClusterSpec::default())?,
+        spec: (request.spec.clone()).into_core(&types::ClusterSpec::default())?,
         force_new_cluster: request.force_new_cluster,
     };
+    let availability = (!request.availability.is_empty()).then_some(init.availability);
     let node = api.swarm.init(init).await?;
     api.events.new_manager.notify_one();
+
+    if is_rebuilt {
+        let applied = forced::apply(&api, request, &node, availability).await;
+        applied.map_err(|ApiError(error)| {
+            let text = format!("the new cluster runs, but lacks the given settings: {error}");
+            HttpError::new(error.status(), text)
+        })?;
+    }
     ok(&node)
 }
 
