@@ -1,7 +1,7 @@
 //! Delivers packets to an endpoint on this node, or to the outside.
 
 use swarm_abi::hdr::EthHdr;
-use swarm_abi::maps::{ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointValue};
+use swarm_abi::maps::{ENDPOINT_HOST, ENDPOINT_PROTECTED, ENDPOINT_PUBLISHED_ONLY, EndpointValue};
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::flow_notes::{self, Egress};
@@ -23,6 +23,11 @@ pub fn local(cx: &mut Context, packet: Packet, endpoint: &EndpointValue, sent: V
     };
     packet.store(0, &header)?;
     ends::destination(cx, endpoint.party, endpoint.ifindex);
+    if endpoint.flags & ENDPOINT_PUBLISHED_ONLY != 0
+        && matches!(sent, Verdict::DeliverLocal | Verdict::VipLocal)
+    {
+        policy::check_ingress_peer(cx, endpoint)?;
+    }
     if endpoint.flags & ENDPOINT_PROTECTED != 0
         && let Err(reason) = policy::check_incoming(cx, packet, endpoint.ifindex)
     {

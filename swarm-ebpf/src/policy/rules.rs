@@ -7,8 +7,9 @@ use swarm_abi::Addr;
 use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    GrantedServer, InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN,
-    RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, Traffic, VerdictCount, VerdictKey,
+    EndpointValue, GrantedServer, InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE,
+    PEER_UNKNOWN, PUBLISHED_TARGETS, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, Traffic,
+    VerdictCount, VerdictKey,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -146,6 +147,27 @@ pub fn check_incoming(cx: &mut Context, packet: Packet, ifindex: u32) -> Result<
         && !flows::is_datagram_reply(cx, false)
     {
         flows::note_incoming(cx, task.vni);
+    }
+    Ok(())
+}
+
+/// Judges a packet from the ingress network for a task of this node. Tasks have not chosen each other
+/// there, so one of another service reaches only what is published anyway.
+#[global]
+pub fn check_ingress_peer(cx: &mut Context, task: &EndpointValue) -> Result<(), DropReason> {
+    if cx.peer == PEER_NODES || (cx.peer == task.identity && cx.peer != PEER_UNKNOWN) {
+        return Ok(());
+    }
+    let target = traffic(cx, PUBLISHED_TARGETS, task.identity, cx.tuple.dport_be);
+    let rule = cx.side().policy_rule(&Key::new(Traffic::BITS, target));
+    if rule.is_some() {
+        return Ok(());
+    }
+
+    // The flow cache would let a SYN follow.
+    cx.notes.is_untracked = false;
+    if !cx.is_reply() {
+        return Err(DropReason::NotAllowed);
     }
     Ok(())
 }

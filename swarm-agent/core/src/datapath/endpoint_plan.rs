@@ -8,9 +8,10 @@ use swarm_abi::{
     allow_list::{AllowedKey, AllowedValue, task_subnets},
     mac,
     maps::{
-        ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED, EndpointKey,
-        EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, LOCAL_VNI,
-        NET_ADMIN, PARTY_UNKNOWN, PEER_NODES, ROUTER, SourceKey, SourceValue,
+        ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_PUBLISHED_ONLY,
+        ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED,
+        InterfaceKey, InterfaceValue, LOCAL_VNI, NET_ADMIN, PARTY_UNKNOWN, PEER_NODES, ROUTER,
+        SourceKey, SourceValue,
     },
 };
 use swarm_model::{
@@ -124,6 +125,7 @@ pub(super) fn local_endpoint(
         flags: flags
             | flag(policy | egress_policy != 0, ENDPOINT_PROTECTED)
             | flag(is_restricted || is_alone, ENDPOINT_RESTRICTED)
+            | flag(vni == INGRESS_VNI && !is_host, ENDPOINT_PUBLISHED_ONLY)
             | family(interface.address),
         mac,
         identity,

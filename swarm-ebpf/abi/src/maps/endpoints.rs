@@ -23,7 +23,7 @@ pub struct EndpointValue {
     /// Host side of its veth when on this node, else 0.
     pub ifindex: u32,
     /// [`ENDPOINT_HOST`], [`ENDPOINT_RESTRICTED`], [`ENDPOINT_DRAINING`], [`ENDPOINT_PROTECTED`],
-    /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`], [`ENDPOINT_STOPPING`].
+    /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`], [`ENDPOINT_STOPPING`], [`ENDPOINT_PUBLISHED_ONLY`].
     pub flags: u32,
     /// Its MAC address (02:42:a:b:c:d).
     pub mac: [u8; 6],
@@ -47,6 +47,10 @@ pub const ENDPOINT_HOST: u32 = 1;
 /// ingress network, which it shares with the tasks of all other published services, only nodes
 /// reach it.
 pub const ENDPOINT_RESTRICTED: u32 = 4;
+
+/// [`EndpointValue::flags`]: a task of this node on the ingress network. The tasks of other services
+/// reach only the ports that [`super::PUBLISHED_TARGETS`] has.
+pub const ENDPOINT_PUBLISHED_ONLY: u32 = 2048;
 
 /// [`EndpointValue::flags`]: a task that gets no new flows, because it is draining.
 pub const ENDPOINT_DRAINING: u32 = 8;

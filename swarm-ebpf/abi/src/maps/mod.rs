@@ -42,9 +42,10 @@ pub use ejections::{
     EjectionKey, Ejections, MARK_REFUSED, MARK_REFUSING, MARK_SILENT, MARK_SUSPECT, MARKS, Mark,
 };
 pub use endpoints::{
-    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED,
-    ENDPOINT_STOPPING, EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey,
-    InterfaceValue, NET_ADMIN, ROUTER, SourceKey, SourceValue,
+    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED,
+    ENDPOINT_PUBLISHED_ONLY, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, EndpointKey, EndpointValue,
+    HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, NET_ADMIN, ROUTER, SourceKey,
+    SourceValue,
 };
 pub use grants::{Answer, AnswerKey, AnswerValue, GrantKey, GrantValue, GrantedServer};
 pub use ipsec::{
@@ -55,8 +56,8 @@ pub use multicast::{Announcement, LOCAL_MEMBERS, MemberKey, MemberValue};
 pub use nodes::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue};
 pub use policy::{
     FIRST_PEER, FIRST_RULE, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN,
-    PolicyFlow, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, RangeValue, RuleKey, RuleValue,
-    Traffic, VerdictCount, VerdictKey,
+    PUBLISHED_TARGETS, PolicyFlow, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, RangeValue, RuleKey,
+    RuleValue, Traffic, VerdictCount, VerdictKey,
 };
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HAS_FALLBACK,

@@ -19,6 +19,10 @@ pub const PEER_AUDIT: u32 = 4;
 /// The lowest number of a service or an address range.
 pub const FIRST_PEER: u32 = 16;
 
+/// In place of a policy: the TCP ports to which a service's published ports lead. The peer of these
+/// rules is that service.
+pub const PUBLISHED_TARGETS: u32 = crate::allow_list::FIRST_RESERVED_LIST;
+
 /// `policy_rules` key: a number of bits, and what they are compared with.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

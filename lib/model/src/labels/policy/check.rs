@@ -270,6 +270,24 @@ fn shared(from: &End, to: &End, ports: Ports) -> Judged {
     }
 }
 
+/// By a task's address on the ingress network, where the tasks of other services reach only the TCP
+/// ports that are published anyway.
+fn on_ingress(from: &End, to: &End, ports: Ports) -> Judged {
+    let allowed = shared(from, to, ports)?;
+    let Some((source, destination)) = from.member().zip(to.member()) else {
+        return Ok(allowed);
+    };
+
+    let is_asked = |port: &PortConfig| {
+        port.protocol == Protocol::Tcp
+            && ports.cover(Ports::single(Protocol::Tcp, port.target_port))
+    };
+    if source.service.name == destination.service.name || destination.ports.iter().any(is_asked) {
+        return Ok(allowed);
+    }
+    Err("denied: it carries only TCP to published ports".into())
+}
+
 fn published(from: &End, to: &End, ports: Ports, dialled: Dialled<'_>) -> Judged {
     let port = Ports::single(dialled.port.protocol, dialled.port.published_port);
     outbound(from, Party::Node(dialled.address), port).map_err(|text| text + " (outbound)")?;
@@ -299,7 +317,7 @@ pub fn verdict(from: &End, to: &End, ports: Ports, path: Path<'_>) -> Way {
             format!("network {}", network.name),
             incoming(from, to, ports, Some(network)),
         ),
-        Path::Ingress => ("ingress network".into(), shared(from, to, ports)),
+        Path::Ingress => ("ingress network".into(), on_ingress(from, to, ports)),
         Path::Bridge => ("network bridge".into(), shared(from, to, ports)),
         Path::Published(dialled) => ("published port".into(), published(from, to, ports, dialled)),
         Path::Outbound => ("outbound".into(), outbound(from, to.party(&[]), ports)),

@@ -7,8 +7,8 @@ use swarm_abi::{
     allow_list::AllowedKey,
     hdr::ipproto,
     maps::{
-        PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, RULE_AUDITED, RULE_HAS_GRANTS, RangeValue,
-        RuleKey, RuleValue, Traffic,
+        FIRST_RULE, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PUBLISHED_TARGETS,
+        RULE_AUDITED, RULE_HAS_GRANTS, RangeValue, RuleKey, RuleValue, Traffic,
     },
 };
 use swarm_model::{
@@ -25,6 +25,8 @@ use crate::datapath::{
 
 /// Adds the rules of all policies.
 pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut DesiredMaps) {
+    published_targets(policies, maps);
+
     let services = selected_services(policies);
     for (number, policy) in policies.numbered.values() {
         let ranges = ranges(policy);
@@ -46,6 +48,23 @@ pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut Des
             | flag(policy.domains().next().is_some(), RULE_HAS_GRANTS);
         if otherwise != 0 {
             admit(PEER_AUDIT, Ports::All, otherwise);
+        }
+    }
+}
+
+/// Adds the ports at which the tasks of other services reach this node's on the ingress network, as
+/// a scraper does. A port range takes few entries.
+fn published_targets(policies: &Policies<'_>, maps: &mut DesiredMaps) {
+    for (service, targets) in &policies.targets {
+        let (peer, targets) = (policies.identity(Some(service)), Vec::from_iter(targets));
+        for run in targets.chunk_by(|port, next| **next - **port == 1) {
+            let ports = Ports::Range {
+                first: *run[0],
+                last: *run[run.len() - 1],
+                protocol: Some(Protocol::Tcp),
+            };
+            let keys = keys(PUBLISHED_TARGETS, peer, ports).into_iter();
+            (maps.policy_rules).extend(keys.map(|key| (key, RuleValue { rule: FIRST_RULE })));
         }
     }
 }

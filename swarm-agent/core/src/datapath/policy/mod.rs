@@ -12,7 +12,7 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::RangeInclusive;
 
 use swarm_abi::maps::{FIRST_PEER, FIRST_RULE, PEER_UNKNOWN};
@@ -21,7 +21,7 @@ use swarm_model::{
     hash,
     id::{NetworkId, ServiceId},
     labels::policy::{Identity, Policy, Protected},
-    types::{Network, PublishMode},
+    types::{Network, Protocol, PublishMode},
 };
 
 pub use self::{
@@ -68,6 +68,8 @@ pub struct Policies<'a> {
     networks: BTreeMap<&'a NetworkId, &'a Network>,
     identities: BTreeMap<&'a ServiceId, u32>,
     numbered: BTreeMap<Scope<'a>, (u32, Policy)>,
+    /// The TCP ports to which the published ports of this node's tasks lead.
+    targets: BTreeMap<&'a ServiceId, BTreeSet<u16>>,
 }
 
 impl<'a> Policies<'a> {
@@ -91,11 +93,12 @@ impl<'a> Policies<'a> {
         let mut all = Self {
             identities: numbers_in(SERVICES, hashed),
             numbered: BTreeMap::new(),
+            targets: targets(assignments),
             services,
             owners,
             networks,
         };
-        let scopes: alloc::collections::BTreeSet<_> = all.scopes(assignments).collect();
+        let scopes: BTreeSet<_> = all.scopes(assignments).collect();
         let found = scopes
             .into_iter()
             .filter_map(|scope| Some((scope, all.policy(scope)?)));
@@ -188,6 +191,20 @@ impl<'a> Policies<'a> {
             labels,
         })
     }
+}
+
+fn targets(assignments: &Assignments) -> BTreeMap<&ServiceId, BTreeSet<u16>> {
+    let mut targets = BTreeMap::<_, BTreeSet<u16>>::new();
+    for task in assignments::tasks(assignments) {
+        let ports = task.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        for port in ports.filter(|port| port.protocol == Protocol::Tcp) {
+            targets
+                .entry(&task.service)
+                .or_default()
+                .insert(port.target_port);
+        }
+    }
+    targets
 }
 
 fn protected(service: &ServiceInfo) -> Protected<'_> {
