@@ -141,6 +141,7 @@ fn create_flow(
     interface: &InterfaceValue,
     service: &ServiceValue,
 ) -> Result<&'static Endpoint, DropReason> {
+    policy::check_isolation(cx, interface)?;
     let hash = lb::hash_vip(&cx.tuple, service.flags);
     cx.search
         .for_vip(service, hash, cx.tuple.dport_be, cx.is_v6);

@@ -242,7 +242,9 @@ fn to_endpoint(
         vip::from_node(cx, packet, vni)?;
     } else {
         policy::check_task_to_endpoint(cx, endpoint)?;
-        policy::check_isolation(cx, interface)?;
+        if endpoint.flags & ENDPOINT_HOST == 0 {
+            policy::check_isolation(cx, interface)?;
+        }
     }
     // The flow cache skips conntrack and the checks above. So it is not for the node's own packets,
     // for restricted endpoints or for isolated senders.

@@ -23,7 +23,7 @@ use super::{
     desired::{DesiredMaps, flag},
     facts::{LocalInterface, Owner},
     party,
-    policy::Scope,
+    policy::{Scope, is_internal},
     view::View,
 };
 
@@ -62,11 +62,23 @@ fn policies(view: &View<'_>, interface: &LocalInterface) -> [u32; 3] {
         Owner::Container(_) => None,
     };
     let all = &view.policies;
+    let internal = service.filter(|_| only_replies(view, interface));
+    let internal = internal.map(|id| all.number(Scope::Internal(id)));
+    let own = || service.map_or(0, |id| all.number(Scope::Egress(id)));
     [
         all.identity(service),
         all.number(Scope::Incoming(service, interface.network.as_ref())),
-        service.map_or(0, |id| all.number(Scope::Egress(id))),
+        internal.filter(|number| *number != 0).unwrap_or_else(own),
     ]
+}
+
+/// Whether an interface is there only for the published ports of a task on internal networks.
+fn only_replies(view: &View<'_>, interface: &LocalInterface) -> bool {
+    let Owner::Task(id) = &interface.owner else {
+        return false;
+    };
+    let task = view.tasks.get(id);
+    !view.is_internal(interface) && task.is_some_and(|task| is_internal(view.assignments, task))
 }
 
 /// Who an owner is in the traffic matrix.
@@ -138,7 +150,7 @@ pub(super) fn local_endpoint(
         vni,
         flags: flags
             | flag(view.is_internal(interface), INTERNAL)
-            | flag(is_alone, ISOLATED)
+            | flag(is_alone || only_replies(view, interface), ISOLATED)
             | flag(interface.has_net_admin, NET_ADMIN),
         addr,
         gateway: Addr::from(interface.gateway),

@@ -85,7 +85,10 @@ fn is_confined(assignments: &Assignments, task: &Task) -> bool {
         Some(Assignment::Service(service)) => service.policy_labels(),
         Some(_) | None => &task.service_annotations.labels,
     };
-    Policy::egress(labels).is_some_and(|policy| policy.rules.is_empty() && !policy.is_audited)
+    let internal =
+        Policy::internal(labels).filter(|_| super::policy::is_internal(assignments, task));
+    let policy = internal.or_else(|| Policy::egress(labels));
+    policy.is_some_and(|policy| policy.rules.is_empty() && !policy.is_audited)
 }
 
 /// The names that a standalone container resolves on a network of the swarm.

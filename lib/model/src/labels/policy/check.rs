@@ -118,6 +118,18 @@ impl Member {
         (self.ports.iter()).any(|it| it.publish_mode == PublishMode::Ingress)
     }
 
+    fn is_internal(&self) -> bool {
+        !self.networks.is_empty() && self.networks.iter().all(|network| network.is_internal)
+    }
+
+    /// Whether it reaches the outside by the route of its published ports.
+    fn leaves_by_ports(&self) -> bool {
+        if self.is_internal() {
+            return !self.ports.is_empty() && Policy::internal(&self.service.labels).is_none();
+        }
+        self.is_on_ingress()
+    }
+
     fn is_on_bridge(&self) -> bool {
         self.networks.is_empty()
             && !self.is_on_ingress()
@@ -197,7 +209,7 @@ impl End {
     fn has_route_out(&self) -> bool {
         !self.is_container()
             || self.is_on_bridge()
-            || self.member().is_some_and(Member::is_on_ingress)
+            || self.member().is_some_and(Member::leaves_by_ports)
             || self.networks().iter().any(|it| !it.is_internal)
     }
 }
@@ -277,6 +289,10 @@ fn on_ingress(from: &End, to: &End, ports: Ports) -> Judged {
     let Some((source, destination)) = from.member().zip(to.member()) else {
         return Ok(allowed);
     };
+
+    if source.is_internal() {
+        return Err("denied: the source has only internal networks".into());
+    }
 
     let is_asked = |port: &PortConfig| {
         port.protocol == Protocol::Tcp

@@ -336,6 +336,16 @@ impl Policy {
         })
     }
 
+    /// The policy that keeps a service on internal networks from leaving by the route of its published
+    /// ports. `None` if it has enforced egress rules of its own.
+    pub fn internal(labels: &Labels) -> Option<Self> {
+        let has_own = Self::egress(labels).is_some_and(|own| !own.is_audited);
+        (!has_own).then(|| Self {
+            rules: Vec::new(),
+            is_audited: false,
+        })
+    }
+
     /// Judges the traffic with a party to these ports.
     pub fn judge(&self, party: Party<'_>, ports: Ports) -> Verdict<'_> {
         let mut rules = self.rules.iter();

@@ -45,7 +45,7 @@ impl Policies<'_> {
         let ends = match scope {
             Scope::Incoming(Some(id), _) => [peer, End::Party(party::of_service(id))],
             Scope::Incoming(None, _) => [peer, End::AnyContainer],
-            Scope::Egress(id) => [End::Party(party::of_service(id)), peer],
+            Scope::Egress(id) | Scope::Internal(id) => [End::Party(party::of_service(id)), peer],
         };
         let (verdict, labels) = match key.rule {
             RULE_DENIED => (Verdict::Denied, self.labels(scope)),
@@ -57,7 +57,7 @@ impl Policies<'_> {
         };
         let verdict = VerdictPackets {
             verdict: verdict.name().into(),
-            is_egress: matches!(scope, Scope::Egress(_)),
+            is_egress: !matches!(scope, Scope::Incoming(..)),
             rule: verdict.rule().into(),
             labels,
             packets: 0,
@@ -69,7 +69,7 @@ impl Policies<'_> {
     fn labels(&self, scope: Scope<'_>) -> Vec<String> {
         let (service, network, is_egress) = match scope {
             Scope::Incoming(service, network) => (service, network, false),
-            Scope::Egress(service) => (Some(service), None, true),
+            Scope::Egress(service) | Scope::Internal(service) => (Some(service), None, true),
         };
         let own = self.owners.iter().filter(|(id, _)| Some(**id) == service);
         let own = own.flat_map(|(_, it)| it.labels).filter(|(key, _)| {

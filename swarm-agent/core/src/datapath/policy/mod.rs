@@ -21,7 +21,7 @@ use swarm_model::{
     hash,
     id::{NetworkId, ServiceId},
     labels::policy::{Identity, Policy, Protected},
-    types::{Network, Protocol, PublishMode},
+    types::{Network, Protocol, PublishMode, Task},
 };
 
 pub use self::{
@@ -44,6 +44,8 @@ pub(super) enum Scope<'a> {
     Incoming(Option<&'a ServiceId>, Option<&'a NetworkId>),
     /// From a service to the outside.
     Egress(&'a ServiceId),
+    /// From a task whose networks are internal, through the interface that its published ports need.
+    Internal(&'a ServiceId),
 }
 
 impl Scope<'_> {
@@ -51,6 +53,7 @@ impl Scope<'_> {
         let (service, network) = match self {
             Self::Incoming(service, network) => (service, network.map_or("", NetworkId::as_str)),
             Self::Egress(service) => (Some(service), "egress"),
+            Self::Internal(service) => (Some(service), "internal"),
         };
         hash::of_bytes(&[
             service.map_or("", ServiceId::as_str).as_bytes(),
@@ -117,7 +120,10 @@ impl<'a> Policies<'a> {
             let is_local = task.attachments.is_empty() || task.host_ports().next().is_some();
             let networks = networks.chain(is_local.then_some(None));
             let incoming = networks.map(|network| Scope::Incoming(Some(&task.service), network));
-            incoming.chain([Scope::Egress(&task.service)])
+            let internal = is_internal(assignments, task).then_some(Scope::Internal(&task.service));
+            incoming
+                .chain([Scope::Egress(&task.service)])
+                .chain(internal)
         });
         let ingress = self
             .networks
@@ -152,6 +158,7 @@ impl<'a> Policies<'a> {
                 network.and_then(|id| Some(&self.networks.get(id)?.spec.annotations)),
             ),
             Scope::Egress(service) => Policy::egress(self.owners.get(service)?.labels),
+            Scope::Internal(service) => Policy::internal(self.owners.get(service)?.labels),
         }
     }
 
@@ -191,6 +198,16 @@ impl<'a> Policies<'a> {
             labels,
         })
     }
+}
+
+/// Whether a task publishes ports, and all the networks that its service names are internal.
+pub(super) fn is_internal(assignments: &Assignments, task: &Task) -> bool {
+    let attachments = task.attachments.iter();
+    let networks = attachments.filter_map(|attachment| assignments.network(&attachment.network));
+    let mut named = networks.filter(|network| !network.spec.ingress).peekable();
+
+    let has_ports = (task.endpoint.iter()).any(|endpoint| !endpoint.ports.is_empty());
+    has_ports && named.peek().is_some() && named.all(|network| network.spec.internal)
 }
 
 fn targets(assignments: &Assignments) -> BTreeMap<&ServiceId, BTreeSet<u16>> {

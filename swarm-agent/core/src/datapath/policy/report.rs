@@ -63,6 +63,7 @@ impl Policies<'_> {
             Scope::Incoming(None, _) => "standalone containers".into(),
             Scope::Incoming(service, _) => self.name(service),
             Scope::Egress(service) => format!("{} (egress)", self.name(Some(service))),
+            Scope::Internal(service) => format!("{} (internal)", self.name(Some(service))),
         })
     }
 
@@ -98,14 +99,16 @@ impl Policies<'_> {
         let scope = self.with_number(traffic.policy)?.0;
         let (source, destination, names) = match scope {
             Scope::Incoming(service, _) => (peer, self.name(service), Vec::new()),
-            Scope::Egress(id) => (self.name(Some(id)), peer, answers.names(id, key.addr)),
+            Scope::Egress(id) | Scope::Internal(id) => {
+                (self.name(Some(id)), peer, answers.names(id, key.addr))
+            }
         };
         let port = u16::from_be(traffic.port_be);
         Some(PolicyTraffic {
             source,
             destination,
             names,
-            is_egress: matches!(scope, Scope::Egress(_)),
+            is_egress: !matches!(scope, Scope::Incoming(..)),
             protocol: ports(traffic.proto, port).0,
             port,
             verdict: verdict.name().into(),
