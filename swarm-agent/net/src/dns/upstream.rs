@@ -1,6 +1,7 @@
 //! Forwards requests as raw bytes: to the host's own DNS servers from the host's namespace, and to
 //! those that a task was given from the task's. A query can carry data, so the host's servers get
-//! none from a task that has no route out, or whose policy forbids the outside.
+//! none from a task that has no route out, or whose policy forbids the outside. A task that the host's
+//! rules send another way, as through a VPN, queries them from its own namespace.
 //!
 //! Follows Docker's rules: at most three servers are queried, with four seconds for each. The next
 //! one is tried if a server does not reply, fails or refuses. Unlike in Docker, dead servers come
@@ -19,6 +20,7 @@ use super::health::Health;
 use super::reply::Transport;
 use super::{DNS_PORT, RESOLVER_ADDRESS};
 use crate::dns::etc_files::ResolvConf;
+use crate::error::NetError;
 use crate::netlink::Netlink;
 use crate::netns::Netns;
 
@@ -55,8 +57,8 @@ pub(super) struct Upstreams {
     task: Option<Arc<Netns>>,
     health: Arc<Health>,
     quota: Semaphore,
-    /// For the task's routes, from the first query to a server of the host on.
-    netlink: OnceCell<Netlink>,
+    /// For the task's routes and the host's rules, from the first query to a server of the host on.
+    netlink: OnceCell<(Netlink, Netlink)>,
 }
 
 /// The requests of all tasks that wait for a server.
@@ -144,25 +146,36 @@ impl Upstreams {
         }
     }
 
-    /// Whether the task's routes of this moment permit a query. A VPN client changes them.
-    async fn is_routed(&self, server: IpAddr) -> bool {
+    /// The namespace from which a server is queried, by the routes and rules of this moment. A VPN
+    /// client changes them. `None` if they permit no query.
+    async fn client_for(&self, server: IpAddr) -> Option<Client> {
+        let of_task = Client(self.task.clone());
         let Some(task) = self.task.as_ref().filter(|_| self.are_of_host()) else {
-            return true;
+            return Some(of_task);
         };
-        let opened = self.netlink.get_or_try_init(|| Netlink::open_in(task));
-        let netlink = match opened.await {
-            Ok(netlink) => netlink,
+        let open = async || Ok::<_, NetError>((Netlink::open_in(task).await?, Netlink::open()?));
+        let (own, host) = match self.netlink.get_or_try_init(open).await {
+            Ok(sockets) => sockets,
             Err(error) => {
                 tracing::debug!(%error, "cannot read a task's routes; its query is not forwarded");
-                return false;
+                return None;
             }
         };
+
+        let rules = host.rules().await;
+        let mut is_routed = false;
         for address in needed_routes(server) {
-            if netlink.has_route_to(address).await {
-                return true;
+            let Some(source) = own.source_for(address).await else {
+                continue;
+            };
+            if rules.iter().any(|rule| rule.diverts(source, address)) {
+                return needed_routes(server)
+                    .any(|needed| needed == server)
+                    .then_some(of_task);
             }
+            is_routed = true;
         }
-        false
+        is_routed.then_some(Client(None))
     }
 
     /// Queries the servers in turn. `None` if none of them replies.
@@ -171,11 +184,10 @@ impl Upstreams {
         let pool = if quota.is_ok() { &PENDING } else { &OVERFLOW };
         let _permit = pool.try_acquire().ok()?;
         let mut refusal = None;
-        let client = Client(self.task.clone().filter(|_| !self.are_of_host()));
         for (server, limit) in self.health.attempts(self.servers.addresses()) {
-            if !self.is_routed(server.ip()).await {
+            let Some(client) = self.client_for(server.ip()).await else {
                 continue;
-            }
+            };
             match client.query(server, request, transport, limit).await {
                 Ok(reply) => {
                     self.health.clear(server);
@@ -186,9 +198,13 @@ impl Upstreams {
                 }
                 Err(error) => {
                     tracing::debug!(%server, %error, "an upstream DNS server failed");
+                    // One task's route says nothing about a server that all tasks share.
+                    if client.0.is_some() && self.are_of_host() {
+                        continue;
+                    }
                     let servers = self.servers.clone();
                     let is_configured = move || servers.addresses().contains(&server);
-                    self.health.suspect(server, client.clone(), is_configured);
+                    self.health.suspect(server, client, is_configured);
                 }
             }
         }

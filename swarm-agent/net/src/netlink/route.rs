@@ -120,9 +120,23 @@ impl Netlink {
         }
     }
 
-    /// Whether a socket could send to an address, as `ip route get` says. No packet is sent.
-    pub(crate) async fn has_route_to(&self, address: IpAddr) -> bool {
-        self.route_to(address, RouteFlags::empty()).await.is_some()
+    /// The address from which a socket would send to another, as `ip route get` says. `None` without
+    /// a route, and unspecified if the route names no source. No packet is sent.
+    pub(crate) async fn source_for(&self, address: IpAddr) -> Option<IpAddr> {
+        let route = self.route_to(address, RouteFlags::empty()).await?;
+        let source = route.attributes.iter().find_map(|attribute| {
+            if let RouteAttribute::PrefSource(RouteAddress::Inet(source)) = attribute {
+                Some((*source).into())
+            } else if let RouteAttribute::PrefSource(RouteAddress::Inet6(source)) = attribute {
+                Some((*source).into())
+            } else {
+                None
+            }
+        });
+        source.or(Some(match address {
+            IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+        }))
     }
 
     /// The interface and the prefix length of the route to an address, unless it has a gateway.

@@ -1,5 +1,8 @@
 //! The host's routing rules and tc filters, which the agent only reads.
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::{RuleAttribute, RuleFlags, RuleMessage};
 use netlink_packet_route::tc::{TcAttribute, TcMessage};
@@ -19,7 +22,14 @@ pub struct Rule {
     pub tos: u8,
     /// The name of the input interface that it selects.
     pub input: Option<String>,
+    /// The sources that it selects, as an address and a prefix length.
+    pub from: Option<(IpAddr, u8)>,
+    /// The same for destinations.
+    pub to: Option<(IpAddr, u8)>,
 }
+
+/// `RT_TABLE_MAIN`.
+const MAIN_TABLE: u32 = 254;
 
 impl Rule {
     fn read(message: &RuleMessage) -> Self {
@@ -37,9 +47,32 @@ impl Rule {
                 rule.mark = *mark;
             } else if let RuleAttribute::IifName(name) = attribute {
                 rule.input = Some(name.clone());
+            } else if let RuleAttribute::Source(address) = attribute {
+                rule.from = Some((*address, message.header.src_len));
+            } else if let RuleAttribute::Destination(address) = attribute {
+                rule.to = Some((*address, message.header.dst_len));
             }
         }
         rule
+    }
+
+    /// Whether it sends a packet past the main table because of its source address.
+    pub(crate) fn diverts(&self, source: IpAddr, destination: IpAddr) -> bool {
+        let covers = |(network, length), address| {
+            IpNet::new(network, length).is_ok_and(|subnet| subnet.contains(&address))
+        };
+        let Some(from) = self
+            .from
+            .filter(|from| from.0.is_ipv4() == source.is_ipv4())
+        else {
+            return false;
+        };
+
+        let selects = covers(from, source)
+            && self.to.is_none_or(|to| covers(to, destination))
+            && self.mark == 0
+            && self.input.as_deref().is_none_or(|name| name == "lo");
+        self.table != MAIN_TABLE && selects != self.is_inverted
     }
 }
 
@@ -74,5 +107,39 @@ impl Netlink {
             (filter.header.info >> 16, kind.unwrap_or_default())
         };
         Ok(listed.iter().map(read).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rule_by_source_for_another_table_diverts_a_container() {
+        let subnet = |text: &str| {
+            let subnet: IpNet = text.parse().ok()?;
+            Some((subnet.addr(), subnet.prefix_len()))
+        };
+        let (source, server) = ([172, 30, 0, 2].into(), [192, 0, 2, 53].into());
+
+        for (from, to, table, is_inverted, expected) in [
+            ("172.30.0.0/24", "", 100, false, true),
+            ("172.30.0.0/24", "192.0.2.0/24", 100, false, true),
+            ("172.30.0.0/24", "100.64.0.0/10", 52, false, false),
+            ("172.30.0.0/24", "", MAIN_TABLE, false, false),
+            ("172.31.0.0/24", "", 100, false, false),
+            ("192.0.2.11/32", "", 100, true, true),
+            ("fd00::/64", "", 100, true, false),
+            ("", "", 52, false, false),
+        ] {
+            let rule = Rule {
+                from: subnet(from),
+                to: subnet(to),
+                table,
+                is_inverted,
+                ..Rule::default()
+            };
+            assert_eq!(rule.diverts(source, server), expected, "{rule:?}");
+        }
     }
 }
