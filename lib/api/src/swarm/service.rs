@@ -11,6 +11,9 @@ use crate::{
     },
 };
 
+/// The parameter with which a deployment says that it has turned loopback ports into allow lists.
+pub const READS_ADDRESSES: &str = "readsAddresses";
+
 /// The version of an object: the Raft index of its last write.
 #[docker(omitempty, output_only, types::Version)]
 #[derive(Copy)]

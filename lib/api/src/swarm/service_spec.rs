@@ -152,6 +152,18 @@ impl ServiceSpec {
         targets.filter(|target| local::find(target).is_none())
     }
 
+    /// Whether it was made from a file. A client that edits a service sends the identifiers of its
+    /// networks back, and a deployment has names.
+    pub fn names_networks(&self, networks: &ResolvedNetworks) -> bool {
+        self.attachments().iter().any(|network| {
+            let target = network.target.as_str();
+            match local::find(target) {
+                Some(of_node) => target != local::id(of_node),
+                None => networks.get(target).is_none_or(|id| id.as_str() != target),
+            }
+        })
+    }
+
     /// Converts the request to a core specification. `networks` must contain every target of
     /// [`Self::network_targets`].
     pub fn into_core(

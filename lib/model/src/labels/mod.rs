@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `table` | every `swarm.*` label, with its kinds of object and its parser |
 //! | `review` | what is refused, and what gets a warning |
+//! | `restrictions` | the allow lists and policies that a deployment or a rollback keeps |
 //! | `near_miss` | the labels that an unknown name may stand for |
 //! | `traffic`, `policy`, `volume`, `backup`, `node_wait`, `cron`, `rebalance`, `sleep`, `start` | what the values mean |
 
@@ -14,6 +15,7 @@ mod near_miss;
 pub mod node_wait;
 pub mod policy;
 pub mod rebalance;
+pub mod restrictions;
 pub mod review;
 pub mod sleep;
 pub mod start;

@@ -462,6 +462,12 @@ pub const LABELS: &[Label] = &[
         ..PLAIN
     },
     Label {
+        name: super::restrictions::BY_HAND,
+        of: &[Service],
+        effect: "The allow lists and policies that were set by hand, and that a deployment keeps.",
+        ..PLAIN
+    },
+    Label {
         name: IMPORT_PARKED,
         of: &[Service],
         effect: "[`import docker`](../start/migrating.md) keeps the replicas and ports of a parked \

@@ -272,8 +272,18 @@ impl Rules {
 /// Those of the labels that restrict published ports.
 pub(super) fn allow_lists(all: &Labels) -> Labels {
     let mut lists = labels(all);
-    lists.retain(|label, _| label.split('.').nth(2) == Some(ALLOW));
+    lists.retain(|label, _| is_allow_list(label));
     lists
+}
+
+pub(super) fn is_allow_list(label: &str) -> bool {
+    label.starts_with(PREFIX) && label.split('.').nth(2) == Some(ALLOW)
+}
+
+/// Whether each source of the list `other` is within one of `list`.
+pub(super) fn admits_all_of(list: &str, other: &str) -> bool {
+    let [list, other] = [list, other].map(|text| sources(ALLOW, text).unwrap_or_default());
+    (other.iter()).all(|source| list.iter().any(|subnet| subnet.contains(source)))
 }
 
 /// The allow-lists among `earlier` for whose ports `wanted` has none.

@@ -10,9 +10,10 @@
 //! | a rotation | the earlier content |
 //! | a rotation while another change is unfinished or waits | the state before that change, with the new content |
 
-use alloc::string::String;
+use alloc::{format, string::String};
 
 use swarm_model::{
+    labels::restrictions,
     rollout::is_task_dirty,
     store::Store,
     time::Timestamp,
@@ -66,14 +67,23 @@ pub(crate) fn update(
 }
 
 /// The service after a rollback, if it has something to return to. After one by hand, the next returns
-/// to what this one has left. An automatic one has no way back, so that its failure is final.
+/// to what this one has left. An automatic one has no way back, so that its failure is final, and it
+/// opens no port.
 pub(crate) fn roll_back(
     store: &Store,
     before: &Service,
-    cause: Option<String>,
+    mut cause: Option<String>,
     now: Timestamp,
 ) -> Option<Service> {
-    let mut service = with_spec(store, before, before.rollback_spec()?.clone(), true, now);
+    let mut spec = before.rollback_spec()?.clone();
+    if let Some(cause) = &mut cause {
+        let kept = restrictions::keep_through_rollback(&before.spec, &mut spec);
+        if !kept.is_empty() {
+            *cause = format!("{cause}; keeping {}", kept.join(", "));
+        }
+    }
+
+    let mut service = with_spec(store, before, spec, true, now);
     (service.author, service.has_untried_change) = (String::new(), false);
     if service.waiting_specs.pop().is_some() {
         // The earlier author's change goes on waiting.

@@ -4,7 +4,7 @@ use swarm_api::swarm::service::Service;
 use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_model::labels::policy::unmatched::{self, Services};
 use swarm_model::labels::table::Kind;
-use swarm_model::labels::{policy, review};
+use swarm_model::labels::{policy, restrictions, review};
 use swarm_model::types::{Annotations, Labels};
 
 use crate::app::App;
@@ -58,6 +58,14 @@ pub(crate) async fn warn_of_service(app: &mut App, spec: &ServiceSpec) -> Outcom
     let specs = services.iter().map(|service| &service.spec);
     let all: Vec<_> = specs.map(|it| annotations(&it.name, &it.labels)).collect();
     warn_of_rules(app, &own, &all)
+}
+
+/// A stack's service without the labels that were set by hand, which a deployment keeps.
+pub(crate) fn of_files(stored: &ServiceSpec) -> ServiceSpec {
+    let (mut spec, by_hand) = (stored.clone(), restrictions::by_hand(&stored.labels));
+    spec.labels
+        .retain(|name, _| !by_hand.contains(name.as_str()));
+    spec
 }
 
 /// Warns of labels that protect traffic or data, and that `new` lacks. `why` ends each warning.

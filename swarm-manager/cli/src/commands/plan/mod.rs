@@ -77,6 +77,7 @@ pub(super) struct Objects<'a> {
     pub(super) new_networks: Vec<&'a NetworkCreate>,
     /// The services whose image has got no digest from its registry.
     pub(super) unresolved: Vec<String>,
+    pub(super) is_deployment: bool,
 }
 
 fn step<'p>(plan: &'p mut Plan, service: &str) -> Option<&'p mut PlanStep> {
@@ -95,7 +96,14 @@ pub(super) async fn print(
             continue;
         };
         let old = objects.services.iter().find(|it| it.spec.name == new.name);
-        let lost = old.into_iter().flat_map(|it| labels::lost(&it.spec, new));
+        let old = old.map(|old| {
+            if objects.is_deployment {
+                labels::of_files(&old.spec)
+            } else {
+                old.spec.clone()
+            }
+        });
+        let lost = old.iter().flat_map(|old| labels::lost(old, new));
         (step.warnings).extend(lost.map(|label| format!("loses the label {label}")));
         if objects.unresolved.contains(&new.name) {
             add_unknown_digest(step);

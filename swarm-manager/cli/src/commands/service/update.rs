@@ -91,6 +91,7 @@ async fn dry_run(
         new_specs: vec![previous.unwrap_or(&changed.spec)],
         new_networks: Vec::new(),
         unresolved: Vec::from_iter(is_unresolved.then(|| changed.spec.name.clone())),
+        is_deployment: false,
     };
     plan::print(app, found, &objects, format).await
 }

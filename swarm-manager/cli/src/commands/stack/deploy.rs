@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 use swarm_api::network::{NetworkCreate, NetworkCreated};
 use swarm_api::swarm::secret_config::{File, path};
-use swarm_api::swarm::service::{Service, ServiceCreated};
+use swarm_api::swarm::service::{READS_ADDRESSES, Service, ServiceCreated};
 use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_model::labels::start;
 use swarm_model::types::FileKind;
@@ -159,7 +159,12 @@ pub(super) async fn deploy(
 fn warn_of_lost_rules(app: &mut App, plan: &Plan, swarm: &Existing) -> Outcome {
     for Planned { spec, .. } in &plan.services {
         if let Some(known) = swarm.services.get(&spec.name) {
-            labels::warn_of_lost(app, &known.spec, spec, "the stack's files lack")?;
+            labels::warn_of_lost(
+                app,
+                &labels::of_files(&known.spec),
+                spec,
+                "the stack's files lack",
+            )?;
         }
     }
     Ok(())
@@ -324,7 +329,7 @@ async fn update_service(
     };
     let extras = Extras {
         auth,
-        ..Extras::default()
+        query: vec![(READS_ADDRESSES, "1")],
     };
     let updated = send(app, &changed, &extras).await;
     updated.map_err(failed("update service", &name))?;

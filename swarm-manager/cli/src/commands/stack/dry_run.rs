@@ -88,6 +88,7 @@ impl DryRun<'_> {
             new_specs: plan.services.iter().map(|it| &it.spec).collect(),
             new_networks,
             unresolved,
+            is_deployment: true,
         };
         plan::print(app, found, &objects, format).await
     }

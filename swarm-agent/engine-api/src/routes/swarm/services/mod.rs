@@ -15,14 +15,21 @@ use swarm_api::{
     logs::{LogOptions, flag},
     swarm::{
         extensions::rebalance::{DRY_RUN, RebalancePlan, RebalanceRequest},
-        service::{Service, ServiceCreated, ServicePreview, ServiceStatus, ServiceUpdated},
-        service_spec::ServiceSpec,
+        service::{
+            READS_ADDRESSES, Service, ServiceCreated, ServicePreview, ServiceStatus, ServiceUpdated,
+        },
+        service_spec::{ResolvedNetworks, ServiceSpec},
     },
 };
 use swarm_model::{
     error::ControlError,
     id::ServiceId,
-    labels::{cron, ingress_address::host_port_warning, review},
+    labels::{
+        cron,
+        ingress_address::host_port_warning,
+        restrictions::{self, Sender},
+        review,
+    },
     requests::port_warnings,
     types,
     volumes::service_warnings,
@@ -223,8 +230,9 @@ pub(crate) async fn update(
     manager(&api).await?;
     let current = lookup::service(&api, &id).await?;
     let rollback = query.get("rollback").map(String::as_str) == Some("previous");
+    let reads_addresses = flag(&query, READS_ADDRESSES);
     if !rollback && release::is_of_own_stack_only(&api, &caller, &current).await? {
-        let (spec, _) = requested(&api, &body).await?;
+        let (spec, _) = requested(&api, &body, &current, reads_addresses).await?;
         let warnings = Some(vec![release::pass_over(&caller, &current.spec, &spec)?]);
         return ok(&ServiceUpdated { warnings });
     }
@@ -235,7 +243,7 @@ pub(crate) async fn update(
         let restored = release::permitted(&caller, &current.spec, previous.clone())?;
         (restored, Vec::new())
     } else {
-        let (mut spec, of_request) = requested(&api, &body).await?;
+        let (mut spec, of_request) = requested(&api, &body, &current, reads_addresses).await?;
         // Registry credentials are never shown, so a client that changes something else cannot
         // send them back.
         let kept = match query.get("registryAuthFrom").map(String::as_str) {
@@ -259,11 +267,33 @@ pub(crate) async fn update(
 }
 
 /// The specification in the body of an update, and the warnings about the request.
-async fn requested(api: &Api, body: &[u8]) -> Result<(types::ServiceSpec, Vec<String>), ApiError> {
+async fn requested(
+    api: &Api,
+    body: &[u8],
+    current: &types::Service,
+    reads_addresses: bool,
+) -> Result<(types::ServiceSpec, Vec<String>), ApiError> {
     let parsed = json::parse_request::<ServiceSpec>(body)?;
-    let (of_request, spec) = (parsed.warnings(), parsed.value);
+    let (mut warnings, spec) = (parsed.warnings(), parsed.value);
     let networks = service_networks(api, &spec).await?;
-    Ok((spec.into_core(&networks)?, of_request))
+    let sender = sender(&spec, &networks, reads_addresses);
+
+    let mut spec = spec.into_core(&networks)?;
+    let name = &current.spec.annotations.name;
+    for label in restrictions::carry_over(&current.spec, &mut spec, sender) {
+        warnings.push(format!(
+            "{name} keeps the label {label}, which `service update --label-rm` removes"
+        ));
+    }
+    Ok((spec, warnings))
+}
+
+fn sender(spec: &ServiceSpec, networks: &ResolvedNetworks, reads_addresses: bool) -> Sender {
+    match (spec.names_networks(networks), reads_addresses) {
+        (false, _) => Sender::Editor,
+        (true, true) => Sender::Deployment,
+        (true, false) => Sender::DeploymentWithoutAddresses,
+    }
 }
 
 /// Refuses what the caller's role may not ask of an update, and changes nothing. The reply has a
@@ -277,7 +307,7 @@ pub(crate) async fn check_update(
     let (_, body) = json_request(request).await?;
     manager(&api).await?;
     let current = lookup::service(&api, &id).await?;
-    let (spec, _) = requested(&api, &body).await?;
+    let (spec, _) = requested(&api, &body, &current, true).await?;
     let warnings = if release::is_of_own_stack_only(&api, &caller, &current).await? {
         Some(vec![release::pass_over(&caller, &current.spec, &spec)?])
     } else {

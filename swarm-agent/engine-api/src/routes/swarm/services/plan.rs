@@ -21,6 +21,7 @@ use swarm_api::{
 };
 use swarm_model::{
     id::ID_LEN,
+    labels::restrictions,
     requests::{DeployedFile, DeployedService, Deployment, NewNetwork},
     types::{FileKind, Service},
 };
@@ -142,8 +143,10 @@ impl Planner<'_> {
         let current = self.services.get(name(&service.spec));
         let body = json::parse_request::<ServiceSpec>(service.spec.to_string().as_bytes())?.value;
         self.networks = lookup::further_networks(api, &body, self.networks.clone()).await?;
+        let sender = services::sender(&body, &self.networks, true);
         let mut spec = body.into_core(&self.networks)?;
         if let Some(current) = current {
+            restrictions::carry_over(&current.spec, &mut spec, sender);
             release::check_service(caller, current, current.meta.version)?;
             let auth = &current.spec.task.container.registry_auth;
             spec.task.container.registry_auth.clone_from(auth);
