@@ -81,11 +81,13 @@ pub enum Reason {
     PortInUse,
     /// The update would change the service's mode.
     ModeChange,
+    /// Another node has the data path address of this one.
+    AddressTaken,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::NoLeader,
         Self::LeaderMoved,
         Self::NotMember,
@@ -97,6 +99,7 @@ impl Reason {
         Self::DuplicateNode,
         Self::PortInUse,
         Self::ModeChange,
+        Self::AddressTaken,
     ];
 
     /// The name of the reason in messages.
@@ -113,6 +116,7 @@ impl Reason {
             Self::DuplicateNode => "duplicate-node",
             Self::PortInUse => "port-in-use",
             Self::ModeChange => "mode-change",
+            Self::AddressTaken => "address-taken",
         }
     }
 }

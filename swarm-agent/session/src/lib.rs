@@ -89,6 +89,8 @@ pub struct SessionStatus {
     pub clock_skew: ClockSkew,
     /// The leader's refusal, once it has found that the node runs on another machine.
     pub duplicate: Option<String>,
+    /// The leader's last refusal, if that was because another node has this one's address.
+    pub taken_address: Option<ControlError>,
 }
 
 /// What the session reports to the membership.
@@ -289,6 +291,8 @@ impl Session {
         self.sessions.send_modify(|sessions| {
             if !sessions.open {
                 sessions.last_error = last_error;
+                let is_taken = error.reason == Some(Reason::AddressTaken);
+                sessions.taken_address = is_taken.then(|| error.clone());
             }
         });
         if is_removal(error) && self.roles.send(DesiredRole::Removed).is_err() {
@@ -363,6 +367,7 @@ impl Session {
             sessions.opened += 1;
             sessions.open = true;
             sessions.last_error.clear();
+            sessions.taken_address = None;
         });
     }
 

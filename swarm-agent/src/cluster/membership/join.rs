@@ -108,8 +108,34 @@ impl Member {
             let joined = joined.map_err(|error| failed("joining the swarm", &error))?;
             until_ready(joined?, 0).await
         };
-        let in_time = timeout(READY_DEADLINE, ready).await;
-        in_time.unwrap_or_else(|_| Err(HttpError::new(503, JOIN_TIMEOUT).into()))
+        match timeout(READY_DEADLINE, ready).await {
+            Ok(joined) => joined,
+            Err(_) => Err(self.late_join().await),
+        }
+    }
+
+    /// Ends the join of a worker whose address another node has. By now the earlier node of a
+    /// reinstalled host would be down. A manager stays, because Raft counts it already.
+    async fn late_join(&self) -> HostError {
+        let refusal = match &*self.phase.lock().await {
+            Phase::Active(node) => node
+                .sessions
+                .borrow()
+                .taken_address
+                .clone()
+                .zip(Some(node.role)),
+            Phase::Inactive | Phase::Pending(_) | Phase::Error { .. } => None,
+        };
+        let Some((refusal, role)) = refusal else {
+            return HttpError::new(503, JOIN_TIMEOUT).into();
+        };
+
+        if role == Role::Worker
+            && let Err(error) = self.leave().await
+        {
+            warn!(%error, "cannot undo a refused join");
+        }
+        refusal.into()
     }
 
     /// Joins and changes the phase accordingly. Returns the new node's sessions, the first of which

@@ -4,7 +4,8 @@ use alloc::format;
 use core::net::IpAddr;
 
 use swarm_model::{
-    error::{Code, ControlError},
+    error::{Code, ControlError, Reason},
+    requests::port_conflicts::name,
     store::Draft,
     types::{Node, NodeState, Role, TunnelKey},
 };
@@ -18,6 +19,33 @@ pub(super) fn is_foreign_key(draft: &Draft<'_>, node: &Node, key: &TunnelKey) ->
     };
     let is_elsewhere = |it: &&Node| it.status.data_path_addr != node.status.data_path_addr;
     !has_key(node) && draft.nodes().filter(is_elsewhere).any(has_key)
+}
+
+/// Refuses a data path address that another node has, until that one is down: the peers would send
+/// both nodes' packets to one of them. A node that was up with the address keeps it. A loopback
+/// address leads to no peer, so nodes may share it.
+pub(super) fn check_address(
+    draft: &Draft<'_>,
+    node: &Node,
+    own: Option<IpAddr>,
+) -> Result<(), ControlError> {
+    let holds =
+        |node: &Node| node.status.data_path_addr == own && node.status.state != NodeState::Down;
+    let Some(address) = own.filter(|address| !address.is_loopback() && !holds(node)) else {
+        return Ok(());
+    };
+    let Some(holder) = draft
+        .nodes()
+        .find(|other| other.id != node.id && holds(other))
+    else {
+        return Ok(());
+    };
+
+    let holder = name(holder);
+    let text = format!(
+        "node {holder} has the address {address}: give this node its own with --advertise-addr or --data-path-addr"
+    );
+    Err(ControlError::new(Code::FailedPrecondition, text).because(Reason::AddressTaken))
 }
 
 /// Refuses a data path address of another IP family than the swarm's. The managers have the first
@@ -92,6 +120,34 @@ mod tests {
             cluster.send_report(&id(name), &Report::Described(description));
             let known = cluster.store.node(&id(name)).unwrap().description.as_ref();
             assert_eq!(known.unwrap().tunnel_keys.len(), stored, "{name} {key}");
+        }
+    }
+
+    #[test]
+    fn an_address_goes_to_another_node_only_once_its_holder_is_down() {
+        use NodeState::{Disconnected, Down, Ready, Unknown};
+        let address = Some(IpAddr::from([192, 0, 2, 2]));
+
+        // The state of n1, and the state in which n2 has had the address.
+        for (holder, before, is_admitted) in [
+            (Ready, None, false),
+            (Unknown, None, false),
+            (Disconnected, None, false),
+            (Down, None, true),
+            (Ready, Some(Down), false),
+            (Ready, Some(Unknown), true),
+        ] {
+            let [mut first, mut second] = ["n1", "n2"].map(node);
+            (first.status.state, first.status.data_path_addr) = (holder, address);
+            second.status.state = before.unwrap_or(Unknown);
+            second.status.data_path_addr = before.and(address);
+            let mut store = Store::new();
+            store.restore(Object::Node(first));
+            store.restore(Object::Node(second.clone()));
+
+            let checked =
+                check_address(&Draft::new(&store, Timestamp::default()), &second, address);
+            assert_eq!(checked.is_ok(), is_admitted, "{holder:?} {before:?}");
         }
     }
 

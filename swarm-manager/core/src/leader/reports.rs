@@ -173,6 +173,7 @@ impl Leader {
                 let ready = session::registered(stored, *addr, *data_path_addr, draft.now());
                 let description = storable(draft, &ready, description)?;
                 claims::check_family(draft, stored, *data_path_addr)?;
+                claims::check_address(draft, stored, *data_path_addr)?;
                 draft.put_node(described(&ready, description));
                 let opening = Opening {
                     session: session.clone(),
