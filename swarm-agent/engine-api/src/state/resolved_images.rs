@@ -30,11 +30,13 @@ impl ResolvedImages {
         }
     }
 
-    /// The image with the digest of this reference.
+    /// The image with the repository and the digest of this reference.
     pub(crate) fn find(&self, reference: &ImageReference) -> Option<LocalImage> {
         let entries = self.lock();
-        let mut images = entries.iter().map(|(_, image)| image);
-        let found = images.find(|image| reference.digest() == Some(image.digest.as_str()));
-        found.cloned()
+        let found = entries.iter().find(|(name, image)| {
+            reference.digest() == Some(image.digest.as_str())
+                && name.familiar_name() == reference.familiar_name()
+        });
+        found.map(|(_, image)| image.clone())
     }
 }

@@ -16,12 +16,11 @@ fn hex_digits(text: &str) -> Option<&str> {
     (!digits.is_empty() && digits.bytes().all(is_hex)).then_some(digits)
 }
 
-/// Whether the image called `name` is of the repository in `reference`. An untagged image, whose
-/// name is empty, is of any.
+/// Whether the image called `name` is of the repository in `reference`.
 pub fn is_in_repository(name: &str, reference: &ImageReference) -> bool {
     let is_same =
         |own: ImageReference| own.domain() == reference.domain() && own.path() == reference.path();
-    name.is_empty() || ImageReference::parse(name).is_ok_and(is_same)
+    ImageReference::parse(name).is_ok_and(is_same)
 }
 
 /// The position of the image that has the digest in `reference`, or of the only one whose ID begins
@@ -34,7 +33,8 @@ pub fn by_digest(images: &[&Image], reference: &str) -> Option<usize> {
         && let Some(digest) = name.digest()
     {
         return images.iter().position(|image| {
-            has_digest(image, digest) && is_in_repository(&image.reference, &name)
+            let names = [&image.reference, &image.former_reference];
+            has_digest(image, digest) && names.iter().any(|own| is_in_repository(own, &name))
         });
     }
     let prefix = format!("sha256:{}", hex_digits(reference)?);
@@ -62,6 +62,7 @@ mod tests {
             config_digest: digest(id),
             manifest_digest: digest(registry),
             stored_digests: vec![digest(stored)],
+            former_reference: "docker.io/library/app:1".to_owned(),
             ..Image::default()
         };
         let (one, other) = (image("ab1", "c1", "d1"), image("ab2", "c2", "d2"));
@@ -96,7 +97,7 @@ mod tests {
             ),
             ("docker.io/library/app:1", false, "other", None),
             ("docker.io/library/app:1", false, "app", Some(0)),
-            ("", true, "other", Some(0)),
+            ("", true, "other", None),
         ] {
             let image = Image {
                 reference: stored.to_owned(),
@@ -106,6 +107,14 @@ mod tests {
             };
             let found = by_digest(&[&image], &format!("{wanted}@{digest}"));
             assert_eq!(found, expected, "{stored} as {wanted}");
+
+            let untagged = Image {
+                reference: String::new(),
+                former_reference: stored.to_owned(),
+                ..image
+            };
+            let found = by_digest(&[&untagged], &format!("{wanted}@{digest}"));
+            assert_eq!(found, expected, "the former {stored} as {wanted}");
         }
     }
 }

@@ -20,6 +20,8 @@ use swarm_model::types::Healthcheck;
 pub struct Image {
     /// Its complete name; empty for an untagged image.
     pub reference: String,
+    /// The name that an untagged image has lost, if that is known.
+    pub former_reference: String,
     /// Digest by which its registry knows it: that of the index, if it came from one.
     pub manifest_digest: String,
     /// Digests of its index and its manifest, as far as they are in the store.

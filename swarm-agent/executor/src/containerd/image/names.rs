@@ -7,8 +7,8 @@ use swarm_agent_images::image::lookup::{is_in_repository, whole_id};
 use super::ImageStore;
 use super::lease::Lease;
 use super::records::{
-    INDEX_LABEL, ORIGIN_LABEL, PARENT_LABEL, PLATFORM_LABEL, PUSHED, dangling_name, is_dangling,
-    is_pulled, label, registry_digest, store_name, target,
+    FORMER_NAME_LABEL, INDEX_LABEL, ORIGIN_LABEL, PARENT_LABEL, PLATFORM_LABEL, PUSHED,
+    is_dangling, is_pulled, label, registry_digest, store_name, target, untag,
 };
 use super::store::{LocalImage, if_readable, missing};
 use crate::{Error, Image, ImageReference};
@@ -16,7 +16,7 @@ use crate::{Error, Image, ImageReference};
 /// The local images that may stand in for a digest.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// Those of the named repository, and untagged ones.
+    /// Those of the named repository, also if they have lost their tags.
     Repository,
     /// All, because the registry has confirmed that the repository has the digest.
     Node,
@@ -73,12 +73,12 @@ impl ImageStore {
         if is_kept || if_readable(self.complete(&old).await)?.is_none() {
             return Ok(());
         }
-        old.name = match ImageReference::parse(&old.name) {
+        match ImageReference::parse(&old.name) {
             Ok(name) if is_pulled(&old) && name.digest().is_none() => {
-                store_name(&name.with_digest(Some(registry_digest(&old))))
+                old.name = store_name(&name.with_digest(Some(registry_digest(&old))));
             }
-            Ok(_) | Err(_) => dangling_name(target(&old)),
-        };
+            Ok(_) | Err(_) => untag(&mut old),
+        }
         self.save_record(old).await
     }
 
@@ -96,7 +96,8 @@ impl ImageStore {
             format!("labels.\"{INDEX_LABEL}\"=={digest}"),
         ];
         for mut stored in self.stored_images(filters).await? {
-            let is_own = is_dangling(&stored.name) || is_in_repository(&stored.name, reference);
+            let name = stored.labels.remove(FORMER_NAME_LABEL);
+            let is_own = is_in_repository(name.as_ref().unwrap_or(&stored.name), reference);
             if scope == Scope::Repository && !is_own {
                 continue;
             }
@@ -115,7 +116,7 @@ impl ImageStore {
 
     pub(crate) async fn keep_image(&self, reference: &str) -> Result<(), Error> {
         let mut stored = self.find_image(reference).await?.stored;
-        stored.name = dangling_name(target(&stored));
+        untag(&mut stored);
         let _naming = self.locks.lock(&stored.name).await;
         if self.stored_image(&stored.name).await?.is_some() {
             return Ok(());

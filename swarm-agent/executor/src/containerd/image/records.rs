@@ -28,6 +28,8 @@ pub(super) const PUSHED: &str = "pushed";
 pub(super) const PLATFORM_LABEL: &str = "swarm.platform";
 /// The ID of the image whose container was committed.
 pub(super) const PARENT_LABEL: &str = "swarm.parent";
+/// The name that an untagged image has lost. Its digest still finds it in that repository.
+pub(super) const FORMER_NAME_LABEL: &str = "swarm.former-name";
 /// On the namespace: its pulled images have [`ORIGIN_LABEL`].
 const HAS_ORIGINS_LABEL: &str = "swarm.image-origins";
 
@@ -42,8 +44,17 @@ pub(super) fn store_name(reference: &ImageReference) -> String {
     }
 }
 
-pub(super) fn dangling_name(target: &str) -> String {
+fn dangling_name(target: &str) -> String {
     format!("{DANGLING_PREFIX}{target}")
+}
+
+/// Takes a record's name away.
+pub(super) fn untag(stored: &mut StoredImage) {
+    let dangling = dangling_name(target(stored));
+    let name = std::mem::replace(&mut stored.name, dangling);
+    if !is_dangling(&name) {
+        stored.labels.insert(FORMER_NAME_LABEL.into(), name);
+    }
 }
 
 pub(super) fn is_dangling(name: &str) -> bool {

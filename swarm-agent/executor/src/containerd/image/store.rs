@@ -8,7 +8,8 @@ use swarm_agent_images::registry::{Content, ImageManifest, Manifest, Search};
 
 use super::ImageStore;
 use super::records::{
-    self, ORIGIN_LABEL, PARENT_LABEL, PUSHED, is_dangling, is_pulled, label, store_name,
+    self, FORMER_NAME_LABEL, ORIGIN_LABEL, PARENT_LABEL, PUSHED, is_dangling, is_pulled, label,
+    store_name,
 };
 use crate::{BlobInfo, Error, Image, ImageBlobs, ImageReference};
 
@@ -196,6 +197,7 @@ impl ImageStore {
         let layers = blobs.layers.iter();
         let image = Image {
             reference: if is_dangling(name) { "" } else { name }.to_owned(),
+            former_reference: label(stored, FORMER_NAME_LABEL).to_owned(),
             manifest_digest: records::registry_digest(stored).to_owned(),
             stored_digests: vec![target.to_owned(), blobs.manifest.digest.clone()],
             config_digest: blobs.config.digest.clone(),
