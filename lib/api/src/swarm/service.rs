@@ -13,6 +13,9 @@ use crate::{
 
 /// The parameter with which a deployment says that it has turned loopback ports into allow lists.
 pub const READS_ADDRESSES: &str = "readsAddresses";
+/// The parameter with which an update fails if the image's registry cannot be asked, instead of
+/// keeping the present digest.
+pub const NEEDS_LOOKUP: &str = "needsLookup";
 
 /// The version of an object: the Raft index of its last write.
 #[docker(omitempty, output_only, types::Version)]

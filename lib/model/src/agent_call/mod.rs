@@ -185,6 +185,8 @@ pub struct ImageInfo {
     pub image: LocalImage,
     /// Whether it has this name from a registry.
     pub pulled: bool,
+    /// Whether the node has pushed it under this name.
+    pub pushed: bool,
 }
 
 /// Why a call has no complete reply.

@@ -90,14 +90,19 @@ pub fn is_well_formed(image: &LocalImage) -> bool {
 }
 
 /// Whether a node's image is used after this reply of the name's registry. A worker must not gain
-/// a registry's names by an outage or by missing credentials. A name without a registry formally
-/// is Docker Hub's, but it is also what every local build is called.
+/// a registry's names by an outage or by missing credentials.
 pub fn beats_registry(image: &LocalImage, name: &ImageReference, reply: RegistryReply) -> bool {
-    let names_no_registry = matches!(name.domain(), image_reference::DEFAULT_DOMAIN | "localhost");
     match reply {
         RegistryReply::Found => false,
         RegistryReply::NotFound => true,
-        RegistryReply::Denied | RegistryReply::Unreachable => image.on_manager || names_no_registry,
+        RegistryReply::Denied | RegistryReply::Unreachable => {
+            image.on_manager || names_no_registry(name)
+        }
         RegistryReply::Failed => image.on_manager,
     }
+}
+
+/// Such a name formally is Docker Hub's, but it is also what every local build is called.
+pub(super) fn names_no_registry(name: &ImageReference) -> bool {
+    matches!(name.domain(), image_reference::DEFAULT_DOMAIN | "localhost")
 }

@@ -53,8 +53,11 @@ pub(super) async fn find(
         tagged_at: found.tagged_at,
         ..LocalImage::default()
     };
-    let pulled = found.pullable;
-    Ok(Some(ImageInfo { image, pulled }))
+    Ok(Some(ImageInfo {
+        image,
+        pulled: found.pullable,
+        pushed: found.pushed,
+    }))
 }
 
 /// Sends a blob of an image. The leader vouches for the image, but the digest is the requesting

@@ -199,7 +199,7 @@ where
     let mut tried = Vec::new();
     let mut reason = "no node that is up has it, for this node's platform".to_owned();
     loop {
-        let ImageInfo { image, pulled } = match find(tried.clone()).await {
+        let ImageInfo { image, pulled, .. } = match find(tried.clone()).await {
             Ok(Some(found)) => found,
             Ok(None) => return Err(Miss::Sources(reason)),
             Err(error) => return Err(Miss::Sources(error.message)),
@@ -272,6 +272,7 @@ mod tests {
                     ..LocalImage::default()
                 },
                 pulled: letter == 'p',
+                pushed: false,
             });
             ready(Ok(found))
         };

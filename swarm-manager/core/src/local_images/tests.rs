@@ -81,7 +81,14 @@ fn replies(text: &str) -> Replies {
             ..build(node, version)
         };
         let pulled = rest.starts_with('<');
-        replies.insert(id(node), Some(ImageInfo { image, pulled }));
+        replies.insert(
+            id(node),
+            Some(ImageInfo {
+                image,
+                pulled,
+                pushed: false,
+            }),
+        );
     }
     replies
 }

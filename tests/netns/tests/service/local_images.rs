@@ -81,14 +81,14 @@ fn a_name_means_the_same_image_on_every_node_through_updates_and_rollbacks() {
     ours(manager, "service rollback --detach app");
     until_version(&swarm, ALL, "two");
 
-    // A client that sends only the name.
+    // A client that sends only the name gets the newest build, and the service stays pinned.
     ours(
         manager,
         "service update --detach --no-resolve-image --image app app",
     );
     until_version(&swarm, ALL, "three");
     let shown = "service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} app";
-    assert_eq!(ours(manager, shown), "app:latest\n");
+    assert!(ours(manager, shown).starts_with("app:latest@sha256:"));
 
     // The registry goes before a node that has the same name.
     let name = swarm.lab.web_image();

@@ -47,6 +47,16 @@ pub(in crate::commands) async fn resolve(
     None
 }
 
+/// Whether the server keeps a service pinned when it gets this specification without a digest, so that
+/// the warning of [`resolve`] does not apply.
+pub(in crate::commands) fn stays_pinned(stored: &ServiceSpec, sent: &ServiceSpec) -> bool {
+    let [stored, sent] = [stored, sent].map(|spec| {
+        let container = spec.task_template.container_spec.as_ref();
+        container.map_or("", |container| container.image.as_str())
+    });
+    stored.split_once('@').is_some_and(|(name, _)| name == sent)
+}
+
 /// The headers of a request that may carry credentials.
 pub(in crate::commands) fn headers(auth: Option<&str>) -> Vec<(&str, &str)> {
     auth.map(|auth| ("X-Registry-Auth", auth))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use swarm_api::network::NetworkResource;
 use swarm_api::swarm::extensions::plan::{PlanRequest, PlanService};
-use swarm_api::swarm::service::Service;
+use swarm_api::swarm::service::{NEEDS_LOOKUP, Service};
 
 use super::flags::row::Given;
 use super::flags::spec_fields::container;
@@ -51,6 +51,9 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     };
     if extras.auth.is_none() {
         extras.query.push(("registryAuthFrom", "spec"));
+    }
+    if pin {
+        extras.query.push((NEEDS_LOOKUP, "1"));
     }
     if matches.on("rollback") {
         extras.query.push(("rollback", "previous"));

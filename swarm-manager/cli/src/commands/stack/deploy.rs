@@ -359,7 +359,8 @@ pub(super) async fn complete(
         keep_image(spec, &known.spec);
         return None;
     }
-    registry::resolve(app, spec, options.resolve != "never", auth).await
+    let warning = registry::resolve(app, spec, options.resolve != "never", auth).await;
+    warning.filter(|_| !known.is_some_and(|known| registry::stays_pinned(&known.spec, spec)))
 }
 
 /// Takes over what the registry said when the service was deployed before.

@@ -13,8 +13,8 @@ use swarm_model::{
     error::ControlError,
     id::NodeId,
     image_reference::ImageReference,
-    local_images::{self, Lookup, RegistryReply, Replies},
-    types::{LocalImage, Service, TaskSpec},
+    local_images::{self, Lookup, RegistryReply, Replies, Source},
+    types::{LocalImage, Service, ServiceSpec, TaskSpec},
 };
 use tokio::time::{sleep, timeout};
 
@@ -22,6 +22,8 @@ use crate::{Api, HostError, routes::lookup};
 
 /// How long a registry is waited for if a manager has an image of its own under the name.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the registry of a service's present image is waited for.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node may take to look into its store.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Agents take a second to reconnect after a change of the leader.
@@ -41,7 +43,7 @@ pub(crate) async fn digest(api: &Api, name: &str, auth: &str) -> Result<ImageDig
     let mut local = None;
     if !matches!(early, Some(Ok(_))) && lookup::manager(api).await.is_ok() {
         // The registry's error says more than that of a swarm without a leader.
-        local = ask_nodes(api, &tag, true).await.unwrap_or_default();
+        local = ask_nodes(api, &tag, true).await.unwrap_or_default().0;
     }
     if let Some(image) = &local {
         let reply = registry_reply(registry.clone(), image, Duration::ZERO).await;
@@ -88,6 +90,108 @@ pub(crate) async fn needed<'a>(api: &Api, images: &'a [Image]) -> BTreeSet<&'a S
     needed.chain(standby).map(|image| &image.id).collect()
 }
 
+/// The reason why an update keeps a service's image, although its client has asked for another.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeptImage {
+    #[error("cannot look up {0} in its registry, so the service keeps its digest")]
+    Outage(String),
+    #[error(
+        "the service keeps to the nodes' build of {0}, although a registry has that name now: to take the registry's, pull it on the node that has the build"
+    )]
+    Build(String),
+}
+
+/// Sets the image of a service's next specification. An unchanged name is resolved only where the
+/// present image has come from.
+pub(super) async fn pin_next(
+    api: &Api,
+    wanted: &mut ServiceSpec,
+    service: &Service,
+) -> Result<Option<KeptImage>, ControlError> {
+    let source = local_images::kept_source(&service.spec, wanted);
+    let spec = &mut wanted.task;
+    match source {
+        None => pin(api, spec, Some(service)).await.map(|()| None),
+        Some((name, Source::Registry)) => pin_at_registry(api, spec, service, &name).await,
+        Some((name, Source::Nodes)) => pin_at_nodes(api, spec, service, &name).await,
+    }
+}
+
+/// A client whose own lookup has failed sends the bare name, or the digest of a node's image.
+async fn pin_at_registry(
+    api: &Api,
+    spec: &mut TaskSpec,
+    service: &Service,
+    name: &ImageReference,
+) -> Result<Option<KeptImage>, ControlError> {
+    let current = &service.spec.task;
+    let is_resolved = ImageReference::parse(&spec.container.image)
+        .is_ok_and(|sent| sent.digest().is_some() && api.resolved_images.find(&sent).is_none());
+    if is_resolved || spec.container.image == current.container.image {
+        return pin(api, spec, Some(service)).await.map(|()| None);
+    }
+
+    let (text, auth) = (name.to_string(), &spec.container.registry_auth);
+    let found = timeout(SOURCE_TIMEOUT, api.images.image_digest(&text, auth)).await;
+    if let Ok(Ok(found)) = &found {
+        local_images::follow_registry(spec, current, &found.digest);
+        return Ok(None);
+    }
+    if local_images::is_absent(name, reply_of(found.ok())) {
+        pin(api, spec, Some(service)).await?;
+        if spec.local_image.is_some() {
+            return Ok(None);
+        }
+    }
+
+    local_images::keep_image(spec, current);
+    Ok(Some(KeptImage::Outage(name.familiar())))
+}
+
+/// The client has the registry's digest if that has gained the name. It counts only once a node has
+/// pushed or pulled it.
+async fn pin_at_nodes(
+    api: &Api,
+    spec: &mut TaskSpec,
+    service: &Service,
+    name: &ImageReference,
+) -> Result<Option<KeptImage>, ControlError> {
+    let current = &service.spec.task;
+    let mut is_of_registry = false;
+    match local_images::prepare(spec, Some(service)) {
+        Lookup::Nothing => return Ok(None),
+        Lookup::Name(_) => {}
+        Lookup::Origin(sent) => {
+            spec.local_image = api.resolved_images.find(&sent);
+            if spec.local_image.is_some() || !is_current(api, name, &sent, spec).await {
+                return Ok(None);
+            }
+            is_of_registry = true;
+        }
+    }
+
+    let (found, replies) = ask_nodes(api, name, true).await?;
+    if local_images::is_handed_to_registry(found.as_ref(), &replies) {
+        return pin(api, spec, Some(service)).await.map(|()| None);
+    }
+
+    local_images::keep_image(spec, current);
+    local_images::settle(spec, name, found, RegistryReply::NotFound);
+    Ok(is_of_registry.then(|| KeptImage::Build(name.familiar())))
+}
+
+/// Whether a digest may be the one that the registry has for a name now, and not the user's choice.
+async fn is_current(
+    api: &Api,
+    name: &ImageReference,
+    sent: &ImageReference,
+    spec: &TaskSpec,
+) -> bool {
+    let (text, auth) = (name.to_string(), &spec.container.registry_auth);
+    let found = timeout(SOURCE_TIMEOUT, api.images.image_digest(&text, auth)).await;
+    matches!(found, Ok(Ok(found)) if sent.digest() == Some(found.digest.as_str()))
+}
+
 /// Sets the local image of a new specification, or of the next one of `service`.
 pub(super) async fn pin(
     api: &Api,
@@ -98,7 +202,7 @@ pub(super) async fn pin(
         Lookup::Nothing => {}
         Lookup::Origin(reference) => spec.local_image = api.resolved_images.find(&reference),
         Lookup::Name(name) => {
-            let found = ask_nodes(api, &name, spec.local_image.is_some()).await?;
+            let (found, _) = ask_nodes(api, &name, spec.local_image.is_some()).await?;
             // The usual case, in which the registry is left to the nodes.
             let Some(image) = found.as_ref().or(spec.local_image.as_ref()) else {
                 return Ok(());
@@ -124,22 +228,29 @@ async fn registry_reply(
     } else {
         Duration::MAX
     };
-    match timeout(limit, request).await {
-        Ok(Ok(_)) => RegistryReply::Found,
-        Ok(Err(HostError::Refused(refusal))) if refusal.status() == 404 => RegistryReply::NotFound,
-        Ok(Err(HostError::Refused(refusal))) if refusal.status() == 401 => RegistryReply::Denied,
-        Ok(Err(HostError::RegistryUnreachable(_))) | Err(_) => RegistryReply::Unreachable,
-        Ok(Err(_)) => RegistryReply::Failed,
+    reply_of(timeout(limit, request).await.ok())
+}
+
+/// `None` stands for a timeout.
+fn reply_of(found: Option<Result<ImageDigest, HostError>>) -> RegistryReply {
+    match found {
+        Some(Ok(_)) => RegistryReply::Found,
+        Some(Err(HostError::Refused(refusal))) if refusal.status() == 404 => {
+            RegistryReply::NotFound
+        }
+        Some(Err(HostError::Refused(refusal))) if refusal.status() == 401 => RegistryReply::Denied,
+        Some(Err(HostError::RegistryUnreachable(_))) | None => RegistryReply::Unreachable,
+        Some(Err(_)) => RegistryReply::Failed,
     }
 }
 
-/// The image that the nodes have under a name. Nodes that are not connected get a moment to return,
-/// if there is a sign that the image is local.
+/// The image that the nodes have under a name, and their replies. Nodes that are
+/// not connected get a moment to return, if there is a sign that the image is local.
 async fn ask_nodes(
     api: &Api,
     name: &ImageReference,
     is_likely: bool,
-) -> Result<Option<LocalImage>, ControlError> {
+) -> Result<(Option<LocalImage>, Replies), ControlError> {
     let nodes = api.control.nodes().await?;
     let mut replies = Replies::new();
     let mut absent = ask(api, name, local_images::nodes_to_ask(&nodes), &mut replies).await;
@@ -155,7 +266,7 @@ async fn ask_nodes(
     if is_likely && replies.len() < nodes.len() {
         pinned = local_images::pinned_by(&api.control.services().await?, name);
     }
-    Ok(local_images::choose(&nodes, &replies, &pinned))
+    Ok((local_images::choose(&nodes, &replies, &pinned), replies))
 }
 
 /// Adds the replies of these nodes, and returns those that are not connected.

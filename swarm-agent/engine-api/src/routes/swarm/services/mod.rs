@@ -16,7 +16,8 @@ use swarm_api::{
     swarm::{
         extensions::rebalance::{DRY_RUN, RebalancePlan, RebalanceRequest},
         service::{
-            READS_ADDRESSES, Service, ServiceCreated, ServicePreview, ServiceStatus, ServiceUpdated,
+            NEEDS_LOOKUP, READS_ADDRESSES, Service, ServiceCreated, ServicePreview, ServiceStatus,
+            ServiceUpdated,
         },
         service_spec::{ResolvedNetworks, ServiceSpec},
     },
@@ -35,6 +36,7 @@ use swarm_model::{
     volumes::service_warnings,
 };
 
+use self::local_images::KeptImage;
 use crate::{
     Api, LogSelector,
     access::{Caller, audit},
@@ -243,7 +245,7 @@ pub(crate) async fn update(
         let restored = release::permitted(&caller, &current.spec, previous.clone())?;
         (restored, Vec::new())
     } else {
-        let (mut spec, of_request) = requested(&api, &body, &current, reads_addresses).await?;
+        let (mut spec, mut of_request) = requested(&api, &body, &current, reads_addresses).await?;
         // Registry credentials are never shown, so a client that changes something else cannot
         // send them back.
         let kept = match query.get("registryAuthFrom").map(String::as_str) {
@@ -255,7 +257,12 @@ pub(crate) async fn update(
             given => given,
         };
         let mut spec = release::permitted(&caller, &current.spec, spec)?;
-        local_images::pin(&api, &mut spec.task, Some(&current)).await?;
+        match local_images::pin_next(&api, &mut spec, &current).await? {
+            Some(kept @ KeptImage::Outage(_)) if flag(&query, NEEDS_LOOKUP) => {
+                return Err(HttpError::new(503, kept.to_string()).into());
+            }
+            kept => of_request.extend(kept.map(|kept| kept.to_string())),
+        }
         (spec, of_request)
     };
     let warnings = warnings(&api, &spec, of_request).await?;

@@ -160,7 +160,10 @@ impl Planner<'_> {
             return Err(HttpError::invalid("a service that does not exist has no rollback").into());
         }
         if !rollback && !self.deployment.checks_only {
-            local_images::pin(api, &mut spec.task, current).await?;
+            match current {
+                Some(current) => drop(local_images::pin_next(api, &mut spec, current).await?),
+                None => local_images::pin(api, &mut spec.task, None).await?,
+            }
         }
         (self.deployment.services).push(DeployedService { spec, rollback });
         Ok(())
