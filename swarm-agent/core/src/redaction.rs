@@ -19,17 +19,21 @@ const PREFIXES: [&str; 7] = [
     "token=",
     "bearer ",
 ];
-/// The field of a log line with a task's error, which can quote the output of a health check or a
-/// template, and so a secret in any encoding.
-const TASK_ERROR: &str = " err=";
+/// The rest of a line after one of these may have a secret in any encoding: a task's error, which can
+/// quote a health check or a template, and a mistyped exec in a log of 0.6.0.
+const FIELDS: [&str; 2] = [" err=", " program=Some("];
 
 /// The values to remove.
 #[derive(Default)]
-pub struct Redactor(BTreeSet<String>);
+pub struct Redactor {
+    values: BTreeSet<String>,
+    /// Whole secrets that are shorter than [`MIN_BYTES`].
+    short: BTreeSet<String>,
+}
 
 impl core::fmt::Debug for Redactor {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "{} values", self.0.len())
+        write!(f, "{} values", self.values.len() + self.short.len())
     }
 }
 
@@ -39,8 +43,21 @@ impl Redactor {
         let lines = value.lines().map(str::trim);
         for line in lines.filter(|line| line.len() >= MIN_BYTES) {
             let quoted = format!("{line:?}");
-            self.0.insert(quoted[1..quoted.len() - 1].to_owned());
-            self.0.insert(line.to_owned());
+            self.values.insert(quoted[1..quoted.len() - 1].to_owned());
+            self.values.insert(line.to_owned());
+        }
+    }
+
+    /// Adds a secret of any length. It may be a file of variables, so each value counts by itself too.
+    pub fn add_secret(&mut self, content: &str) {
+        self.add(content);
+        for (_, value) in content.lines().filter_map(|line| line.split_once('=')) {
+            self.add(value.trim().trim_matches(['"', '\'']));
+        }
+
+        let whole = content.trim();
+        if (1..MIN_BYTES).contains(&whole.len()) {
+            self.short.insert(whole.to_owned());
         }
     }
 
@@ -87,8 +104,9 @@ impl Redactor {
     fn value_len(&self, rest: &str) -> usize {
         let head = &rest[..rest.floor_char_boundary(MIN_BYTES)];
         let from_head = (Bound::Included(head), Bound::Unbounded);
-        let values = self.0.range::<str, _>(from_head);
+        let values = self.values.range::<str, _>(from_head);
         let values = values.take_while(|value| value.starts_with(head));
+        let values = values.chain(&self.short);
         let found = values.filter(|value| rest.starts_with(value.as_str()));
         found.map(String::len).max().unwrap_or(0)
     }
@@ -103,7 +121,7 @@ fn credential_len(before: &str, rest: &str) -> usize {
         before.as_bytes()[start..].eq_ignore_ascii_case(prefix.as_bytes())
     };
     let is_in_url = || (before.rsplit(ends_word).next()).is_some_and(|it| it.contains("://"));
-    if before.ends_with(TASK_ERROR) {
+    if FIELDS.iter().any(|field| before.ends_with(field)) {
         rest.trim_end().len()
     } else if PREFIXES.iter().any(follows) {
         let quoted = rest.strip_prefix('"').and_then(|it| it.find('"'));
@@ -148,7 +166,14 @@ mod tests {
         };
         redactor.add_container(&spec, Some(&driver));
         redactor.add("first line\r\nsecond line\n");
+        redactor.add_secret("4711\n");
+        redactor.add_secret("USER=app\nKEY='open sesame'\n");
         for (line, expected) in [
+            ("pin 4711 of app: open sesame", "pin * of app: *"),
+            (
+                "task=1 program=Some(\"mysql -pX\")",
+                "task=1 program=Some(*",
+            ),
             ("a hunter2 b hunter22x c", "a * b * c"),
             ("xhunter2-overlap.", "x*."),
             ("PIN=1234 index=1 port=1234", "* index=1 port=1234"),

@@ -160,6 +160,11 @@ impl SecretsTmpfs {
         Ok(())
     }
 
+    /// The content of a container's file of this number.
+    pub(crate) fn read(&self, id: &ContainerId, number: usize) -> io::Result<Vec<u8>> {
+        fs::read(self.directory(id).join(number.to_string()))
+    }
+
     /// The mounts that show the files in the container.
     pub(crate) fn mounts(&self, id: &ContainerId, files: &[ContainerFile]) -> Vec<Mount> {
         let directory = self.directory(id);

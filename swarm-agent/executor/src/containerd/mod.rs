@@ -453,6 +453,7 @@ impl Engine {
             api.clone(),
             Arc::clone(&containers),
             Arc::clone(&execs),
+            secrets.clone(),
             events.clone(),
         );
         let attachments = Attachments::new(api.clone(), Arc::clone(&containers), streams.clone());

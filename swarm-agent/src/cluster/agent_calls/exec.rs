@@ -32,12 +32,13 @@ pub(super) async fn run(
     let task = state.local_tasks()?.remove(&request.task);
     let task = task.with_context(|| format!("it has no task {}", request.task))?;
     let container = ContainerId::new(task.container_id)?;
-    // Arguments may be passwords.
-    let program = request.command.first();
-    info!(task = %request.task, ?program, user = ?request.user, "running a manager's command");
+    // Arguments may be passwords, and so may a first word that turns out to be no program.
+    let program = request.command.first().cloned().unwrap_or_default();
+    let (task, user) = (request.task.clone(), request.user.clone());
     let stream = match executor.exec_stream(&container, &spec(request)).await {
         Ok(stream) => stream,
         Err(ExecutorError::Exec { exit_code, message }) => {
+            info!(%task, ?user, "a manager's command has not started");
             let (code, reason) = (exit_code, message);
             return Ok(reply
                 .send(&[ReplyItem::NotStarted { code, reason }])
@@ -45,6 +46,8 @@ pub(super) async fn run(
         }
         Err(error) => return Err(error.into()),
     };
+    info!(%task, ?program, ?user, "running a manager's command");
+
     // `input` shows whether the call has ended.
     drop(reply.send(&[ReplyItem::Started(stream.pid)]).await);
     let command = Command {

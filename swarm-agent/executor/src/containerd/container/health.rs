@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use parking_lot::Mutex;
+use swarm_agent_core::redaction::Redactor;
 use swarm_executor_base::sys::time;
 use swarm_model::health_check::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
@@ -27,6 +28,7 @@ use super::store::ContainerStore;
 use crate::containerd::client::Api;
 use crate::containerd::publisher::Publisher;
 use crate::executor::{Container, Event, ExecStream, ProbeCounts};
+use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, SIGKILL, Timestamp};
 
@@ -36,6 +38,9 @@ const UNKNOWN_AFTER: Duration = Duration::from_secs(20);
 /// The longest pause after a probe that could not be run.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// More is read than is shown, so that a secret at the cut is found whole.
+const READ_OUTPUT: usize = 4 * MAX_PROBE_OUTPUT;
+
 /// The monitors of all containers that have been started by this agent or were running when it
 /// started.
 #[derive(Debug)]
@@ -43,6 +48,7 @@ pub(crate) struct HealthMonitors {
     api: Api,
     containers: Arc<ContainerStore>,
     execs: Arc<ExecRunner>,
+    secrets: SecretsTmpfs,
     events: Publisher,
     monitors: Mutex<BTreeMap<ContainerId, Monitor>>,
     probes: ProbeCounters,
@@ -72,12 +78,14 @@ impl HealthMonitors {
         api: Api,
         containers: Arc<ContainerStore>,
         execs: Arc<ExecRunner>,
+        secrets: SecretsTmpfs,
         events: Publisher,
     ) -> Self {
         Self {
             api,
             containers,
             execs,
+            secrets,
             events,
             monitors: Mutex::default(),
             probes: ProbeCounters::default(),
@@ -99,6 +107,7 @@ impl HealthMonitors {
                 monitors: Arc::clone(self),
                 id: id.clone(),
                 plan,
+                secret_count: record.setup.spec.secrets.len(),
                 started_at,
                 health: sender,
             };
@@ -154,6 +163,8 @@ struct Check {
     monitors: Arc<HealthMonitors>,
     id: ContainerId,
     plan: HealthPlan,
+    /// The number of the container's secrets, which are its first files.
+    secret_count: usize,
     started_at: Timestamp,
     health: watch::Sender<Health>,
 }
@@ -279,17 +290,36 @@ impl Check {
                 .await?;
             // Otherwise it has ended in time, and only the runtime's report was late.
             if code == 128 + SIGKILL {
-                return Ok((-1, timeout_output(&self.plan, &printed)));
+                return Ok((-1, timeout_output(&self.plan, &self.masked(printed))));
             }
             code
         };
-        Ok((i32::try_from(code).unwrap_or(-1), probe_output(&printed)))
+        Ok((
+            i32::try_from(code).unwrap_or(-1),
+            probe_output(&self.masked(printed)),
+        ))
     }
 
-    /// Waits for the end of a probe, and keeps as much of its output as is shown.
+    /// A probe's output without the container's secrets, because it is stored and reported. The files
+    /// are gone once the container has ended, and then nothing is kept.
+    fn masked(&self, printed: Vec<u8>) -> Vec<u8> {
+        if self.secret_count == 0 || printed.is_empty() {
+            return printed;
+        }
+        let mut redactor = Redactor::default();
+        for number in 0..self.secret_count {
+            let Ok(content) = self.monitors.secrets.read(&self.id, number) else {
+                return Vec::new();
+            };
+            redactor.add_secret(&String::from_utf8_lossy(&content));
+        }
+        redactor.redact(&String::from_utf8_lossy(&printed)).into()
+    }
+
+    /// Waits for the end of a probe, and keeps the start of its output.
     async fn end_of(&self, stream: &mut ExecStream, printed: &mut Vec<u8>) -> Result<u32, Error> {
         while let Some((_source, bytes)) = stream.output.next().await {
-            let room = (MAX_PROBE_OUTPUT + 1).saturating_sub(printed.len());
+            let room = READ_OUTPUT.saturating_sub(printed.len());
             printed.extend_from_slice(&bytes[..bytes.len().min(room)]);
         }
         let lost = |_| Error::ExitUnknown {
