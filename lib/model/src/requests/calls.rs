@@ -250,6 +250,10 @@ macro_rules! control_calls {
             write update_user(name: &str, allows_host_root: bool) -> ()
                 = update_user(UpdateUserRequest { name, allows_host_root });
 
+            /// Fails unless a secret has the data of `content`, and counts that against the user.
+            write compare_secret(user: &str, id: &FileId, content: &FileSpec) -> ()
+                = compare_secret(CompareSecretRequest { user, id, content });
+
             /// Removes a user.
             write remove_user(name: &str) -> ()
                 = remove_user(Reference { text: name });

@@ -25,6 +25,9 @@ pub struct User {
     /// The latest expiry that the certificate is good for. `None` for a user of 0.4.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub renewable_until: Option<Timestamp>,
+    /// How often it has sent other content for a secret, since its creation or renewal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wrong_secrets: Option<u32>,
 }
 
 /// What `user create` asks for.

@@ -150,21 +150,38 @@ pub(super) async fn file(
     Ok(file)
 }
 
-/// Leaves a secret or config as it is. A secret's content is not compared, or the reply would
-/// confirm a guess about it.
-pub(super) fn pass_over_file(current: &StoredFile, wanted: &FileSpec) -> Result<(), HttpError> {
-    let spec = &current.spec;
-    let keeps_content = current.kind == FileKind::Secret
-        || wanted.data.bytes().is_empty()
-        || wanted.data == spec.data;
+/// Leaves a secret or config as it is, and refuses a request that would change it.
+pub(super) async fn pass_over_file(
+    api: &Api,
+    caller: &Caller,
+    current: &StoredFile,
+    wanted: &FileSpec,
+) -> Result<(), ApiError> {
+    let (spec, has_content) = (&current.spec, !wanted.data.bytes().is_empty());
+    let is_secret = current.kind == FileKind::Secret;
+    let keeps_content = is_secret || !has_content || wanted.data == spec.data;
     let keeps_rest =
         (&spec.annotations, spec.is_template) == (&wanted.annotations, wanted.is_template);
-    if keeps_content && keeps_rest {
-        return Ok(());
+    if !keeps_content || !keeps_rest {
+        let (kind, name) = (current.kind.name(), &spec.annotations.name);
+        let text = format!("the role release may not change the {kind} {name}");
+        return Err(HttpError::new(403, text).into());
     }
-    let (kind, name) = (current.kind.name(), &spec.annotations.name);
-    let text = format!("the role release may not change the {kind} {name}");
-    Err(HttpError::new(403, text))
+
+    if is_secret && has_content {
+        // Only the leader has a secret's content, and it bounds the guesses.
+        let compared = api
+            .control
+            .compare_secret(&caller.name, &current.id, wanted);
+        compared.await.map_err(|error| {
+            if error.code == Code::PermissionDenied {
+                HttpError::new(403, error.message)
+            } else {
+                error.into()
+            }
+        })?;
+    }
+    Ok(())
 }
 
 /// Refuses the log of another's service, and any log without the admin's consent.

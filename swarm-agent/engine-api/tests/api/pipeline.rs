@@ -115,10 +115,10 @@ async fn another_service_of_the_stack_stays_as_it_is_and_confirms_no_guess() {
 }
 
 #[tokio::test]
-async fn the_role_release_reads_and_changes_no_file_and_compares_only_configs() {
+async fn the_role_release_reads_and_changes_no_file_and_other_content_is_refused() {
     let (engine, ci) = shop().await;
     let file = |name: &str, stack: &str, data: &str| json!({"Name": name, "Labels": {"com.docker.stack.namespace": stack}, "Data": data});
-    for (list, of_other_content) in [("/secrets", 200), ("/configs", 403)] {
+    for list in ["/secrets", "/configs"] {
         for (name, stack) in [("key", "shop"), ("other", "bank")] {
             let create = format!("{list}/create");
             assert_eq!(
@@ -142,7 +142,7 @@ async fn the_role_release_reads_and_changes_no_file_and_compares_only_configs() 
         let query = format!("version={}&keepContent=1", key["Version"]["Index"]);
         for (name, stack, data, status) in [
             ("key", "shop", PLANTED, 200),
-            ("key", "shop", "Z3Vlc3M=", of_other_content),
+            ("key", "shop", "Z3Vlc3M=", 403),
             ("key", "bank", PLANTED, 403),
             ("other", "bank", PLANTED, 403),
             ("nosuch", "bank", PLANTED, 403),

@@ -43,8 +43,8 @@ pub use status::problems::{Observations, SLOW_SYNC, findings};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 pub use status::volumes::with_volume_moves;
 pub use user::{
-    USER_CERTIFICATE_LIFETIME, authenticate, check_user, create_user, remove_user, renew_user,
-    server_names, update_user, user_root,
+    USER_CERTIFICATE_LIFETIME, authenticate, check_user, compare_secret, create_user, remove_user,
+    renew_user, server_names, update_user, user_root,
 };
 pub use volume::{change_volume, other_home, standby_source, volume_source};
 

@@ -6,11 +6,13 @@ use core::{net::IpAddr, time::Duration};
 
 use swarm_model::{
     error::{Code, ControlError},
+    feature_level,
+    id::FileId,
     limits::{MAX_ITEMS, MAX_USER_LIFETIME, MAX_USERS},
     requests::Grant,
     store::{Object, ObjectId, Store, Transaction},
     time::Timestamp,
-    types::{Cluster, Meta, User, UserRole, UserRoot, UserSpec},
+    types::{Cluster, FeatureLevel, FileData, FileKind, Meta, User, UserRole, UserRoot, UserSpec},
 };
 
 use super::validate;
@@ -26,6 +28,10 @@ pub const USER_CERTIFICATE_LIFETIME: Duration =
     MAX_USER_LIFETIME.saturating_add(Duration::from_hours(365 * 24));
 /// Version 0.4.0 has signed certificates for a year beyond the first expiry. A day is left for clocks.
 const OLD_RENEWAL_MARGIN: Duration = Duration::from_hours(364 * 24);
+/// The guesses at secrets that a user has between two renewals.
+const MAX_WRONG_SECRETS: u32 = 3;
+/// The level from which all managers store [`User::wrong_secrets`].
+const WRONG_SECRETS_LEVEL: FeatureLevel = FeatureLevel(7);
 const SECONDS_PER_DAY: u64 = 24 * 3600;
 
 /// Refuses a user that cannot be created. It runs before the certificate is signed.
@@ -106,6 +112,7 @@ pub fn create_user(
         spec,
         fingerprint,
         renewable_until: Some(now + MAX_USER_LIFETIME),
+        wrong_secrets: None,
     };
     Ok(with_root(store, Some(root), now)?.create(Object::User(user)))
 }
@@ -131,9 +138,45 @@ pub fn renew_user(
     }
     let renewed = User {
         expires_at,
+        wrong_secrets: None,
         ..user.clone()
     };
     Ok(Transaction::new(now).put(Object::User(renewed), user.meta.version))
+}
+
+/// Compares what a user has sent for a secret that it may not change. The transaction counts a
+/// difference, and has to be committed before the user gets the result: each one confirms a guess.
+pub fn compare_secret(
+    store: &Store,
+    name: &str,
+    (id, data): (&FileId, &FileData),
+    now: Timestamp,
+) -> Result<(Result<(), ControlError>, Transaction), ControlError> {
+    let refusal = |text| ControlError::new(Code::PermissionDenied, text);
+    let mut user = find(store, name)?.clone();
+    let wrong = user.wrong_secrets.unwrap_or_default();
+    if wrong >= MAX_WRONG_SECRETS {
+        return Err(refusal(format!(
+            "user {name} has sent changed secrets {wrong} times, and may send none until an admin runs `user renew {name}`"
+        )));
+    }
+    let secret = store.file(FileKind::Secret, id);
+    let secret = secret.ok_or_else(|| refusal(format!("secret {id} was removed")))?;
+
+    let is_same = secret.spec.data == *data;
+    if !is_same && feature_level::of(store) >= WRONG_SECRETS_LEVEL {
+        user.wrong_secrets = Some(wrong + 1);
+    }
+    // A match writes the user too, so that requests at the same time get no further guesses.
+    let version = user.meta.version;
+    let transaction = Transaction::new(now).put(Object::User(user), version);
+    let secret = &secret.spec.annotations.name;
+    let differs = || {
+        refusal(format!(
+            "the role release may not change the secret {secret}"
+        ))
+    };
+    Ok((is_same.then_some(()).ok_or_else(differs), transaction))
 }
 
 /// Grants or revokes the right to change services that have root on their host.

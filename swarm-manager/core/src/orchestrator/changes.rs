@@ -8,11 +8,13 @@
 //! | `--force` of a job, or of a service whose rollout waits | what it did before: this is an action |
 //! | an unfinished or failing update, sent again | what it did before |
 //! | a rotation | the earlier content |
+//! | a rotation while another is unfinished | the content before both |
 //! | a rotation while another change is unfinished or waits | the state before that change, with the new content |
 
 use alloc::{format, string::String};
 
 use swarm_model::{
+    id::FileId,
     labels::restrictions,
     rollout::is_task_dirty,
     store::Store,
@@ -139,10 +141,11 @@ pub(crate) fn rotate(
         .as_mut()
         .filter(|_| is_unfinished(store, before))
     {
-        // If only earlier new content has failed, the content before it is the last that has worked.
+        // If only new content is unfinished, the content before it is the last that has worked. A
+        // key and its certificate then return together.
         let mut exchanged = previous.clone();
         exchange(&mut exchanged);
-        if exchanged != service.spec {
+        if differs_beyond_content(previous, &before.spec) {
             *previous = exchanged;
         }
     } else {
@@ -152,6 +155,19 @@ pub(crate) fn rotate(
     }
     sleep::on_update(before, &mut service, now);
     service
+}
+
+/// Whether two specifications differ in more than the versions of their secrets and configs.
+pub(crate) fn differs_beyond_content(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let without_versions = |spec: &ServiceSpec| {
+        let mut task = spec.task.clone();
+        let container = &mut task.container;
+        for reference in container.secrets.iter_mut().chain(&mut container.configs) {
+            reference.file = FileId::default();
+        }
+        task
+    };
+    without_versions(one) != without_versions(other)
 }
 
 /// What updates and rollbacks share.

@@ -90,7 +90,8 @@ pub(crate) async fn update(
     manager(&api).await?;
     let spec = FileSpec::from_json(&body)?;
     if caller.role != Role::Admin {
-        release::pass_over_file(&release::file(&api, &caller, kind, &id).await?, &spec)?;
+        let current = release::file(&api, &caller, kind, &id).await?;
+        release::pass_over_file(&api, &caller, &current, &spec).await?;
         return empty(StatusCode::OK);
     }
     let current = lookup::file(&api, kind, &id).await?;

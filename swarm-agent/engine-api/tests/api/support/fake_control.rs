@@ -457,6 +457,14 @@ impl FakeCalls for FakeControl {
         Err(ControlError::new(Code::NotFound, name))
     }
 
+    async fn compare_secret(&self, _user: &str, id: &FileId, content: &FileSpec) -> Result<()> {
+        let state = self.0.lock();
+        if state.files.file(FileKind::Secret, id).unwrap().spec.data == content.data {
+            return Ok(());
+        }
+        Err(ControlError::new(Code::PermissionDenied, "other content"))
+    }
+
     async fn remove_user(&self, name: &str) -> Result<()> {
         Err(ControlError::new(Code::NotFound, name))
     }

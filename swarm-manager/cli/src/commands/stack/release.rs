@@ -4,7 +4,6 @@ use std::mem::take;
 
 use swarm_api::swarm::service::{Service, ServiceUpdated, check_path};
 use swarm_api::swarm::service_spec::ServiceSpec;
-use swarm_model::types::FileKind;
 
 use super::preflight::Existing;
 use crate::app::App;
@@ -40,7 +39,6 @@ pub(super) async fn narrow(
             ));
         }
     }
-    let mut warnings = Vec::new();
     for (kind, Planned { key, spec }) in take(&mut plan.files) {
         let (word, name) = (kind.name(), &spec.name);
         let at = [&*format!("{word}s"), &key];
@@ -49,15 +47,15 @@ pub(super) async fn narrow(
         };
         // For this role the request changes nothing, and is refused if it would.
         match relabel(app, kind, known, &spec).await {
-            Err(CliError::Daemon { status: 403, .. }) => {
-                return Err(refuse(at, format!("change the {word} {name}")));
-            }
+            Err(CliError::Daemon {
+                status: 403,
+                message,
+            }) => return Err(CliError::refused(stack.refusal(&at, &message))),
             checked => checked?,
         }
-        warnings.extend((kind == FileKind::Secret).then(|| {
-            format!("secret {name} stays as it is: the role release can neither compare nor change its content")
-        }));
     }
+
+    let mut warnings = Vec::new();
     for Planned { key, spec } in take(&mut plan.services) {
         let Some(known) = swarm.services.get(&spec.name) else {
             return Err(refuse(

@@ -11,19 +11,20 @@ use swarm_model::{
     id::{FileId, Random},
     store::{Object, Store, Transaction},
     time::Timestamp,
-    types::{FileKind, FileSpec, Meta, STACK_LABEL, StoredFile, Version},
+    types::{FileKind, FileSpec, Meta, STACK_LABEL, Service, StoredFile, Version},
 };
 
 use super::{
     secrets_configs::{find_current, update_file},
     validate::{self, sizes},
 };
+use rotation::roll_services;
 pub(super) use rotation::rotate;
 pub use rotation::rotate_file;
 
 /// The update that `stack deploy` sends, and the identifier that the name has afterwards. A stack
-/// may replace the content of its own secrets and configs; otherwise only labels change. No service
-/// changes here, because the client resolves the names and updates its services next.
+/// may replace the content of its own secrets and configs; otherwise only labels change. The client
+/// updates the stack's services next, and the others get a new secret here.
 pub fn deploy_file(
     store: &Store,
     kind: FileKind,
@@ -41,7 +42,18 @@ pub fn deploy_file(
     let has_content = !spec.data.bytes().is_empty() || spec.driver.is_some();
     if is_own && has_content && !spec.has_content_of(&file.spec) {
         validate::backups::check_new_content(store, spec, &spec.data)?;
-        return replace(store, file, spec.clone(), now, rng);
+        let (new, mut transaction) = replace(store, file, spec.clone(), now, rng)?;
+        let is_outside = |service: &Service| {
+            kind == FileKind::Secret && service.spec.annotations.labels.get(STACK_LABEL) != stack
+        };
+        roll_services(
+            store,
+            (file, &new, &spec.data),
+            is_outside,
+            &mut transaction,
+            now,
+        )?;
+        return Ok((new, transaction));
     }
     let relabelled = update_file(store, kind, id, version, spec, now)?;
     Ok((id.clone(), relabelled))

@@ -59,10 +59,29 @@ pub(in crate::control) fn rotate(
     } else {
         (current.id.clone(), Transaction::new(now))
     };
+    let all = |_: &Service| true;
+    let services = roll_services(store, (current, &file, data), all, &mut transaction, now)?;
+    let rotation = Rotation {
+        file,
+        is_new,
+        services,
+    };
+    Ok((rotation, transaction))
+}
+
+/// Adds the updates that give `file`, the version of `current` with `data`, to the chosen services.
+pub(super) fn roll_services(
+    store: &Store,
+    (current, file, data): (&StoredFile, &FileId, &FileData),
+    is_chosen: impl Fn(&Service) -> bool,
+    transaction: &mut Transaction,
+    now: Timestamp,
+) -> Result<Vec<RotatedService>, ControlError> {
+    let kind = current.kind;
     let versions = store.versions_of(current).map(|it| &it.id);
-    let others: BTreeSet<&FileId> = versions.filter(|id| **id != file).collect();
+    let others: BTreeSet<&FileId> = versions.filter(|id| *id != file).collect();
     let mut services = Vec::new();
-    for service in store.services() {
+    for service in store.services().filter(|service| is_chosen(service)) {
         if !uses(&service.spec, kind, &others) && !uses(service.serving_spec(), kind, &others) {
             continue;
         }
@@ -70,30 +89,26 @@ pub(in crate::control) fn rotate(
         let mut next = changes::rotate(
             store,
             service,
-            |spec| exchange(spec, kind, &others, &file),
+            |spec| exchange(spec, kind, &others, file),
             now,
         );
-        let content = (!current.spec.is_template).then_some((&file, data));
+        let content = (!current.spec.is_template).then_some((file, data));
         secret_env::check_contents(store, &next.spec, content).map_err(|error| {
             let name = &service.spec.annotations.name;
             ControlError::new(error.code, format!("service {name}: {}", error.message))
         })?;
         next.decide(now, decision(current.lineage(), false));
-        transaction = transaction.put(Object::Service(Box::new(next)), service.meta.version);
+        let before = core::mem::replace(transaction, Transaction::new(now));
+        *transaction = before.put(Object::Service(Box::new(next)), service.meta.version);
         services.push(RotatedService {
             id: service.id.clone(),
             name: service.spec.annotations.name.clone(),
             is_job: service.spec.mode.is_job(),
         });
     }
-    check_size(&transaction, services.len())?;
+    check_size(transaction, services.len())?;
     services.sort_by(|a, b| a.name.cmp(&b.name));
-    let rotation = Rotation {
-        file,
-        is_new,
-        services,
-    };
-    Ok((rotation, transaction))
+    Ok(services)
 }
 
 fn uses(spec: &ServiceSpec, kind: FileKind, versions: &BTreeSet<&FileId>) -> bool {
@@ -116,15 +131,7 @@ fn exchange(spec: &mut ServiceSpec, kind: FileKind, others: &BTreeSet<&FileId>, 
 
 /// Refuses to resume an update that has failed, unless only content can have been the cause.
 fn check_not_paused(service: &Service) -> Result<(), ControlError> {
-    let without_versions = |spec: &ServiceSpec| {
-        let mut task = spec.task.clone();
-        let container = &mut task.container;
-        for reference in container.secrets.iter_mut().chain(&mut container.configs) {
-            reference.file = FileId::default();
-        }
-        task
-    };
-    let differs = |it: &ServiceSpec| without_versions(it) != without_versions(&service.spec);
+    let differs = |it: &ServiceSpec| changes::differs_beyond_content(it, &service.spec);
     let state = service.update_status.as_ref().map(|status| status.state);
     // While a rollout waits, the status is that of a repair.
     let is_paused = state == Some(UpdateState::Paused) && service.start_hold.is_none();

@@ -65,6 +65,10 @@ fn user(cluster: &mut Cluster, name: &str, edit: impl FnOnce(&mut ServiceSpec)) 
     id
 }
 
+fn in_stack(spec: &mut ServiceSpec) {
+    (spec.annotations.labels).insert(STACK_LABEL.into(), "st".into());
+}
+
 fn deploy(it: &mut Cluster, spec: &FileSpec) -> Result<FileId, String> {
     let id = current(it);
     let version = it.store.file(SECRET, &id).unwrap().meta.version;
@@ -131,7 +135,7 @@ fn the_second_spec_fails(task: &Task, _now: Timestamp) -> TaskState {
 #[test]
 fn a_stack_replaces_only_its_own_content_and_equal_content_makes_no_version() {
     let mut cluster = swarm();
-    let (one, web) = (current(&cluster), user(&mut cluster, "web", |_| {}));
+    let (one, web) = (current(&cluster), user(&mut cluster, "web", in_stack));
     for same in ["one", ""] {
         assert_eq!(deploy(&mut cluster, &of_stack("st", same)), Ok(one.clone()));
     }
@@ -365,4 +369,49 @@ fn removing_a_secret_removes_its_versions_unless_a_service_uses_one() {
     cluster.update(&web, |spec| spec.task.container.secrets.clear());
     cluster.commit(remove_file(&cluster.store, SECRET, &three, cluster.now).unwrap());
     assert_eq!(cluster.store.files().count(), 0);
+}
+
+#[test]
+fn a_stacks_new_secrets_reach_the_services_outside_it_and_roll_back_together() {
+    let mut cluster = swarm();
+    let certificate = |data| {
+        let mut spec = of_stack("st", data);
+        spec.annotations.name = "certificate".into();
+        spec
+    };
+    let Cluster {
+        store, now, rng, ..
+    } = &mut cluster;
+    let (file, made) = create_file(store, SECRET, certificate("first"), *now, rng).unwrap();
+    cluster.commit(made);
+    let proxy = user(&mut cluster, "proxy", |spec| {
+        spec.task.container.secrets.push(FileReference {
+            file: file.clone(),
+            name: "certificate".into(),
+            target: "certificate".into(),
+            ..FileReference::default()
+        });
+    });
+    let before = cluster.service(&proxy).spec.clone();
+
+    deploy(&mut cluster, &of_stack("st", "two")).unwrap();
+    let Cluster {
+        store, now, rng, ..
+    } = &mut cluster;
+    let version = store.file(SECRET, &file).unwrap().meta.version;
+    let made = deploy_file(
+        store,
+        SECRET,
+        &file,
+        version,
+        &certificate("second"),
+        *now,
+        rng,
+    );
+    cluster.commit(made.unwrap().1);
+    cluster.pass(UPDATE);
+    assert_eq!(read(&cluster, &proxy), ["two"; 2]);
+
+    roll_back(&mut cluster, &proxy);
+    assert_eq!(cluster.service(&proxy).spec, before);
 }

@@ -48,6 +48,9 @@ impl Writer {
         spec: FileSpec,
         keep_content: bool,
     ) -> Result<StoredFile, ControlError> {
+        // A new leader may not have applied every service that is to get new content.
+        self.running().raft.linearize().await?;
+
         let updated = self.write(|store, now| {
             if keep_content {
                 let relabelled = control::update_file(store, kind, &id, version, &spec, now)?;

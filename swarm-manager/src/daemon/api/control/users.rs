@@ -5,10 +5,11 @@ use std::time::Duration;
 use swarm_manager_core::control;
 use swarm_model::{
     error::{Code, ControlError},
+    id::FileId,
     requests::{ApiCertificate, Grant},
     store::{Store, Transaction},
     time::Timestamp,
-    types::{User, UserSpec},
+    types::{FileSpec, User, UserSpec},
 };
 
 use super::{Reader, Writer};
@@ -66,6 +67,16 @@ impl Writer {
     ) -> Result<(), ControlError> {
         self.commit(|store, now| control::update_user(store, &name, allows_host_root, now))
             .await
+    }
+
+    pub(super) async fn compare_secret(
+        &self,
+        user: String,
+        id: FileId,
+        content: FileSpec,
+    ) -> Result<(), ControlError> {
+        self.write(|store, now| control::compare_secret(store, &user, (&id, &content.data), now))
+            .await?
     }
 
     pub(super) async fn remove_user(&self, name: String) -> Result<(), ControlError> {

@@ -91,8 +91,12 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
             "echo planted >key; echo one >site; RELEASE={first} {of_admin} -c root {words} -d"
         ));
         let before = files();
+        laptop.fails(
+            &format!("echo guess >key; RELEASE={next} {deploy} -d"),
+            "may not change the secret shop_key",
+        );
         let printed = laptop.ok(&format!(
-            "echo guess >key
+            "echo planted >key
              echo word | {client} -c ci login -u ci --password-stdin ${{IMAGE%%/*}}
              RELEASE={next} {deploy} -d --with-registry-auth 2>&1"
         ));
