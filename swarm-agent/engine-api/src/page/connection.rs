@@ -162,7 +162,7 @@ impl Connection {
             self.leave_session(&head.headers, &cookie).await;
         }
         let (grant, revoked) = admitted?;
-        self.end_with(until_ended(session.clone(), revoked).boxed());
+        self.end_with(until_ended(Connected::to(&session), revoked).boxed());
         if is_session && head.method == Method::GET {
             return Ok(json_body(StatusCode::OK, &describe(&session, &grant)));
         }
@@ -225,7 +225,24 @@ impl Connection {
     }
 }
 
-async fn until_ended(session: Arc<Session>, revoked: End) {
+/// Counts a connection for its session until it is dropped.
+struct Connected(Arc<Session>);
+
+impl Connected {
+    fn to(session: &Arc<Session>) -> Self {
+        session.connect();
+        Self(Arc::clone(session))
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        self.0.disconnect(now());
+    }
+}
+
+async fn until_ended(connected: Connected, revoked: End) {
+    let session = &connected.0;
     let logged_out = session.ended.run_until_cancelled(revoked);
     drop(timeout(session.expires_at.since(now()), logged_out).await);
 }

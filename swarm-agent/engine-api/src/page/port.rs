@@ -41,8 +41,8 @@ impl Site {
             routes: server::service(api.clone()),
             bundle: bundle.clone(),
             guard: Guard::new(tls.is_some()),
+            sessions: Sessions::new(tls.is_some()),
             tls,
-            sessions: Sessions::default(),
             store,
         }
     }

@@ -29,6 +29,9 @@ use crate::{
 
 pub(super) const LINK_LIFETIME: Duration = Duration::from_mins(5);
 pub(super) const SESSION_LIFETIME: Duration = Duration::from_hours(12);
+/// How long a session without TLS outlasts its last connection. Its browser sends both secrets to
+/// whichever program next has the local port of a closed tunnel.
+const TUNNEL_GRACE: Duration = Duration::from_mins(1);
 /// Of a user's links, and of its sessions. A further one ends the oldest.
 const MAX_PER_USER: usize = 16;
 
@@ -61,6 +64,31 @@ pub(super) struct Session {
     /// Cancelled at the logout.
     pub(super) ended: CancellationToken,
     key: Digest,
+    connections: Mutex<Connections>,
+}
+
+#[derive(Debug)]
+struct Connections {
+    open: usize,
+    /// The end of the last one, or else the start of the session.
+    last_ended: Timestamp,
+}
+
+impl Session {
+    pub(super) fn connect(&self) {
+        self.connections.lock().open += 1;
+    }
+
+    pub(super) fn disconnect(&self, now: Timestamp) {
+        let mut connections = self.connections.lock();
+        connections.open = connections.open.saturating_sub(1);
+        connections.last_ended = now;
+    }
+
+    fn is_abandoned(&self, now: Timestamp) -> bool {
+        let connections = self.connections.lock();
+        connections.open == 0 && now.since(connections.last_ended) >= TUNNEL_GRACE
+    }
 }
 
 /// A session as it is saved. Neither of its secrets can be derived from it.
@@ -84,7 +112,7 @@ enum SavedRights {
     },
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Sessions(Mutex<Tables>);
 
 #[derive(Debug, Default)]
@@ -93,6 +121,8 @@ struct Tables {
     links: BTreeMap<Digest, (Holder, Timestamp)>,
     /// By cookie.
     sessions: BTreeMap<Digest, Arc<Session>>,
+    /// Whether the port lacks TLS, so that browsers of other machines come through tunnels.
+    is_tunnelled: bool,
 }
 
 impl Tables {
@@ -101,6 +131,7 @@ impl Tables {
         holder: Holder,
         [cookie, key]: [Digest; 2],
         expires_at: Timestamp,
+        now: Timestamp,
     ) -> Arc<Session> {
         let own = (self.sessions.iter()).filter(|(_, it)| it.holder.is_same_user(&holder));
         let quota = own.clone().next().map(|(_, it)| it.quota.clone());
@@ -113,6 +144,10 @@ impl Tables {
             quota: quota.unwrap_or_default(),
             ended: CancellationToken::new(),
             key,
+            connections: Mutex::new(Connections {
+                open: 0,
+                last_ended: now,
+            }),
         });
         self.sessions.insert(cookie, session.clone());
         session
@@ -134,11 +169,21 @@ fn surplus(own: impl Iterator<Item = (Timestamp, Digest)>) -> Vec<Digest> {
 }
 
 impl Sessions {
+    pub(super) fn new(has_tls: bool) -> Self {
+        Self(Mutex::new(Tables {
+            is_tunnelled: !has_tls,
+            ..Tables::default()
+        }))
+    }
+
     /// The tables without what has expired.
     fn at(&self, now: Timestamp) -> MutexGuard<'_, Tables> {
         let mut tables = self.0.lock();
         tables.links.retain(|_, (_, expires_at)| now < *expires_at);
-        tables.sessions.retain(|_, it| now < it.expires_at);
+        let is_tunnelled = tables.is_tunnelled;
+        tables.sessions.retain(|_, session| {
+            now < session.expires_at && !(is_tunnelled && session.is_abandoned(now))
+        });
         tables
     }
 
@@ -168,7 +213,7 @@ impl Sessions {
         let mut tables = self.at(now);
         let (holder, _) = tables.links.remove(&digest(token))?;
         let expires_at = grant.expires_at.min(now + SESSION_LIFETIME);
-        Some(tables.insert(holder, secrets.map(digest), expires_at))
+        Some(tables.insert(holder, secrets.map(digest), expires_at, now))
     }
 
     pub(super) fn find(&self, [cookie, key]: [&str; 2], now: Timestamp) -> Option<Arc<Session>> {
@@ -220,7 +265,7 @@ impl Sessions {
         login.makers = saved.makers;
         let secrets = [saved.cookie, saved.key];
         self.at(now)
-            .insert(Holder { login, role }, secrets, expires_at);
+            .insert(Holder { login, role }, secrets, expires_at, now);
     }
 }
 
@@ -238,7 +283,7 @@ mod tests {
     #[test]
     fn a_link_expires_after_five_minutes_and_its_session_after_twelve_hours() {
         let at = |seconds| Timestamp::default() + Duration::from_secs(seconds);
-        let sessions = Sessions::default();
+        let sessions = Sessions::new(true);
         for token in ["early", "late"] {
             let (name, rights) = (token.to_owned(), Rights::OfUser(String::new()));
             let (login, role) = (Login::new(name, rights), Role::View);
@@ -261,9 +306,32 @@ mod tests {
     }
 
     #[test]
+    fn a_session_without_tls_ends_a_minute_after_its_last_connection() {
+        let at = |seconds| Timestamp::default() + Duration::from_secs(seconds);
+        let sessions = Sessions::new(false);
+        let (login, role) = (
+            Login::new("jo".into(), Rights::OfUser(String::new())),
+            Role::View,
+        );
+        sessions.add_link("link", Holder { login, role }, at(0));
+        let session = sessions
+            .begin("link", ["a", "b"], &lasting(), at(0))
+            .unwrap();
+        let lasts = |seconds| sessions.find(["a", "b"], at(seconds)).is_some();
+
+        session.connect();
+        session.connect();
+        session.disconnect(at(10));
+        assert!(lasts(3600));
+
+        session.disconnect(at(3600));
+        assert!(lasts(3659) && !lasts(3660));
+    }
+
+    #[test]
     fn a_users_seventeenth_link_or_session_ends_its_oldest_and_none_of_another_user() {
         let at = |seconds| Timestamp::default() + Duration::from_secs(seconds);
-        let sessions = Sessions::default();
+        let sessions = Sessions::new(true);
         let add = |name: &str, token: &str, second| {
             let login = Login::new(name.to_owned(), Rights::OfUser(String::new()));
             let role = Role::View;
