@@ -155,6 +155,7 @@ pub fn node_argument<'a>(store: &Store, node: &'a Node) -> &'a str {
         })
     };
     hostname
+        .filter(|name| !name.starts_with('-') && !name.contains(char::is_control))
         .filter(is_unique)
         .unwrap_or_else(|| node.id.as_str())
 }

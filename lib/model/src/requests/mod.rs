@@ -1,6 +1,7 @@
 //! The control API as its clients see it: requests, replies, and the lookups, checks and warnings
 //! that an agent applies, too. The leader's `control` turns requests into transactions.
 
+mod advice;
 mod backup;
 pub mod calls;
 mod changes;
@@ -14,6 +15,7 @@ mod public_error;
 mod replies;
 mod store_errors;
 
+pub use advice::{Advice, Word};
 pub use backup::{
     BackupActivity, BackupChange, BackupChanged, BackupReport, BackupRow, UncoveredMount,
 };

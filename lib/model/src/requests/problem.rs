@@ -1,14 +1,20 @@
 //! The list of what is wrong in the swarm. `status`, the web page, the metric `swarm_problems` and
 //! the alerts all show this one list.
 
-use alloc::{borrow::ToOwned as _, string::String, vec::Vec};
+use alloc::{
+    borrow::ToOwned as _,
+    string::{String, ToString as _},
+    vec::Vec,
+};
 
 use serde::{Deserialize, Serialize};
 
+use super::Advice;
 use crate::{id::TaskId, time::Timestamp, types::AddressHolder};
 
 /// Makes [`ProblemKind`] from rows of a variant, its name and its usual remedy. In a remedy, `{}`
-/// stands for the name of the problem's object.
+/// stands for the name of the problem's object. A remedy is one command, and its comment has no
+/// other: zsh runs what is pasted after a `#`.
 macro_rules! kinds {
     ($($variant:ident $name:literal $remedy:literal)+) => {
         /// The kinds of problems. Their names are label values of a metric, and never change.
@@ -39,7 +45,7 @@ macro_rules! kinds {
 kinds! {
     Quorum "quorum" "systemctl status swarm-agent   # on {}"
     Split "split" "swarm-manager swarm join-token manager   # on the side to keep"
-    NodeDown "node-down" "systemctl status swarm-agent   # on {}; `node rm {}` if it is gone for good"
+    NodeDown "node-down" "systemctl status swarm-agent   # on {}; remove the node if it is gone for good"
     DuplicateNode "duplicate-node" "swarm-manager node ps {}   # these run on the first machine; switch the second one off"
     NodeSick "node-sick" "journalctl -u containerd -n 50   # on {}"
     NodeWarning "node-warning" "swarm-manager node inspect --pretty {}"
@@ -48,7 +54,7 @@ kinds! {
     MapFull "map-full" "swarm-agent datapath show   # on {}"
     CertificateExpires "certificate-expires" "journalctl -u swarm-agent -g certificate   # on {}"
     ClockSkew "clock-skew" "timedatectl status   # on {}; then synchronise its clock"
-    UserExpires "user-expires" "swarm-manager user renew {}   # or `user rm {}`"
+    UserExpires "user-expires" "swarm-manager user renew {}   # or remove the user"
     Path "path" "swarm-manager network test"
     CutOff "cut-off" "swarm-manager network test"
     NameServer "name-server" "cat /etc/resolv.conf   # on {}; then repair or replace that server"
@@ -65,7 +71,7 @@ kinds! {
     LogLinesDropped "log-lines-dropped" "swarm-manager service inspect --pretty {}   # then check its log collector"
     UpdatePaused "update-paused" "swarm-manager service rollback {}   # or update it again"
     RolledBack "rolled-back" "swarm-manager service update {}   # with a fix, or as it is to accept the rollback"
-    RetiredVersion "retired-version" "swarm-manager secret update NAME FILE   # or `config update`"
+    RetiredVersion "retired-version" "swarm-manager secret update NAME FILE   # or update the config"
     IgnoredLabel "ignored-label" "swarm-manager service inspect --pretty {}   # then correct the label"
     RolloutBlocked "rollout-blocked" "swarm-manager service ps --no-trunc {}"
     MembersTogether "members-together" "swarm-manager service ps {}"
@@ -163,14 +169,24 @@ impl Problem {
         [object, id, name]: [&str; 3],
         summary: impl Into<String>,
     ) -> Self {
-        Self {
+        let problem = Self {
             kind: kind.name().to_owned(),
             object: object.to_owned(),
             id: id.to_owned(),
             name: name.to_owned(),
             summary: summary.into(),
-            remedy: kind.remedy().replace("{}", name),
             ..Self::default()
+        };
+        let remedy = Advice::new(kind.remedy(), [problem.argument()]);
+        problem.then(remedy)
+    }
+
+    /// How a command names the object. A name that begins with a dash would be read as a flag.
+    pub fn argument(&self) -> &str {
+        if self.name.starts_with('-') {
+            &self.id
+        } else {
+            &self.name
         }
     }
 
@@ -185,8 +201,8 @@ impl Problem {
     }
 
     /// With another remedy than that of its kind.
-    pub fn then(self, remedy: impl Into<String>) -> Self {
-        let remedy = remedy.into();
+    pub fn then(self, remedy: impl Into<Advice>) -> Self {
+        let remedy = remedy.into().to_string();
         Self { remedy, ..self }
     }
 
@@ -195,6 +211,25 @@ impl Problem {
         Self {
             is_error: true,
             ..self
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remedy_quotes_its_name_or_takes_the_identifier() {
+        let remedy = |name| Problem::new(ProblemKind::NodeWarning, ["node", "n1", name], "").remedy;
+        assert_eq!(remedy("a; b"), "swarm-manager node inspect --pretty 'a; b'");
+        assert_eq!(remedy("--help"), "swarm-manager node inspect --pretty n1");
+    }
+
+    #[test]
+    fn each_usual_remedy_is_one_command() {
+        for kind in ProblemKind::ALL {
+            assert!(!kind.remedy().contains(['\n', '`']), "{kind:?}");
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::{
         self,
         volume::{POLICY, WRITERS},
     },
+    requests::Word,
     store::Store,
     types::{
         Availability, Cluster, Condition, ConditionKind, MoveRetry, Node, NodeState, Protection,
@@ -66,22 +67,23 @@ pub fn of_copies(store: &Store, volume: &Volume) -> Option<String> {
             "volume {name} has other data on {others} than on {home}: {first}choose a copy with `volume adopt {name} NODE`"
         ));
     }
+    let home_word = Word(home);
     let replaced = store.volume(&volume.replaces);
     if let Some(old) = replaced.filter(|_| volume.active_user().is_some()) {
         return Some(format!(
-            "volume {name} has replaced volume {}, whose data is on {}: mount that one again, or accept this with `volume adopt {name} {home}`",
+            "volume {name} has replaced volume {}, whose data is on {}: mount that one again, or accept this with `volume adopt {name} {home_word}`",
             old.name, old.hostname
         ));
     }
     if !volume.set_aside_on.is_empty() {
         let former = &volume.set_aside_on;
         return Some(format!(
-            "volume {name} has failed over without its last writes, which {former} keeps in a volume {name}.aside-ID: `volume adopt {name} {home}` accepts that"
+            "volume {name} has failed over without its last writes, which {former} keeps in a volume {name}.aside-ID: `volume adopt {name} {home_word}` accepts that"
         ));
     }
     let lost = Some(&volume.lost_on).filter(|it| !it.is_empty())?;
     Some(format!(
-        "volume {name} has begun anew, because its data on {lost} is gone: `volume adopt {name} {home}` accepts that"
+        "volume {name} has begun anew, because its data on {lost} is gone: `volume adopt {name} {home_word}` accepts that"
     ))
 }
 
@@ -98,7 +100,7 @@ fn before_adoption(store: &Store, volume: &Volume) -> Option<String> {
         }
         let holds = |it: &&Volume| it.node == *node && it.user(own).is_some_and(|it| it.is_active);
         let (other, home) = (&store.volumes_of_node(node).find(holds)?.name, &volume.hostname);
-        Some(format!("unite the volumes of {own} with `volume move {other} {home}`, and then "))
+        Some(format!("unite the volumes of {own} with `volume move {other} {}`, and then ", Word(home)))
     })
 }
 

@@ -34,11 +34,10 @@ pub fn without_leader(mut managers: Vec<ManagerFinding>) -> Findings {
     } else {
         problem(LOST)
             .because(format!(
-                "{left} of {all} managers reply, and the quorum is {needed}: no reply from {names}"
+                "{left} of {all} managers reply, and the quorum is {needed}: no reply from {names}. Only if they are gone for good and stay off, force a new cluster on one remaining manager"
             ))
             .then(
-                "swarm-manager status   # on the missing managers: start or unlock them, or repair the network to them\n\
-                 swarm-manager swarm init --force-new-cluster   # only if they are gone for good and stay off, on one remaining manager",
+                "swarm-manager status   # on the missing managers: start or unlock them, or repair the network to them",
             )
     };
     Findings {

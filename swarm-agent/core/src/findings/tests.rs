@@ -195,12 +195,12 @@ fn without_a_leader_the_missing_managers_are_named_and_only_a_minority_may_force
         assert_eq!((found.has_quorum, found.problems.len()), (false, 1));
         let problem = found.problems.remove(0);
         assert!(problem.is_error && problem.kind == "quorum");
-        (
-            problem.cause,
-            problem.remedy.contains("--force-new-cluster"),
-        )
+        assert!(problem.remedy.starts_with("swarm-manager status   # "));
+        assert!(!problem.remedy.contains('\n'));
+        let may_force = problem.cause.contains("force a new cluster");
+        (problem.cause, may_force)
     };
-    let minority = "1 of 3 managers reply, and the quorum is 2: no reply from m2 (192.0.2.2:2377), m3 (192.0.2.3:2377)";
+    let minority = "1 of 3 managers reply, and the quorum is 2: no reply from m2 (192.0.2.2:2377), m3 (192.0.2.3:2377). Only if they are gone for good and stay off, force a new cluster on one remaining manager";
     assert_eq!(problem([true, false, false]), (minority.into(), true));
     let (cause, may_force) = problem([true, true, false]);
     assert!(cause.contains("do not reach each other") && !may_force);

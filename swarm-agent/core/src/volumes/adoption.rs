@@ -8,7 +8,7 @@ use alloc::{
 
 use swarm_model::{
     agent_call::ReplyItem,
-    requests::{VolumeChange, port_conflicts::name as hostname},
+    requests::{VolumeChange, Word, port_conflicts::name as hostname},
     time::Timestamp,
     types::{Generation, Node, Volume, VolumeData},
 };
@@ -129,7 +129,7 @@ impl Adoption<'_> {
             format!("the {kind} copy of volume {name} on {host} {age}, and lacks all later writes");
         match served.filter(|_| !self.is_forced) {
             Some(Volume { name, hostname, .. }) => Err(format!(
-                "{warning}. The home {hostname} is not down, and has the current data: `volume move {name} {host}` loses nothing. To return to the older copy, add --force"
+                "{warning}. The home {hostname} is not down, and has the current data: `volume move {name} {}` loses nothing. To return to the older copy, add --force", Word(host)
             )),
             None => Ok(warning),
         }

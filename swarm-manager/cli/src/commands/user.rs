@@ -9,6 +9,7 @@ use swarm_api::logs::LogSource;
 use swarm_api::swarm::extensions::user::{
     PATH, UserCreated, UserInfo, UserRenewal, UserRequest, UserUpdate, renewal_path, update_path,
 };
+use swarm_model::requests::Advice;
 use tempfile::NamedTempFile;
 
 use super::files::STANDARD;
@@ -181,8 +182,9 @@ async fn create(app: &mut App, matches: &Matches) -> Outcome {
     }
     if output != STANDARD {
         app.say(name)?;
+        let import = Advice::new("docker context import swarm {}", [&output]);
         app.warn(format_args!(
-            "{output} is the only copy of this user's key. On the user's machine, run:\n\n    docker context import swarm {output}\n"
+            "{output} is the only copy of this user's key. On the user's machine, run:\n\n    {import}\n"
         ))?;
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use swarm_model::agent_call::{SurveyedContainer, SurveyedVolume};
 use swarm_model::import::{self, Verdict};
+use swarm_model::requests::Word;
 
 use super::parking::LABEL;
 use super::service::{Candidate, mounts};
@@ -223,7 +224,7 @@ pub(super) fn away_from_docker(world: &World, service: &Candidate) -> Vec<String
         let before = &nodes.first()?.name;
         (nodes.iter().all(|host| host.id != home.node_id)).then(|| {
             format!(
-                "its volume {name} has moved to {node}: run `volume move {name} {before}` first"
+                "its volume {name} has moved to {node}: run `volume move {name} {}` first", Word(before)
             )
         })
     });

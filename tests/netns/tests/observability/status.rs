@@ -114,12 +114,13 @@ fn without_a_quorum_every_node_names_the_missing_managers_and_the_way_back() {
     let [first, second] = [1, 2].map(|host| swarm.lab.host(host).ip());
     let lost = format!(
         "quorum : the quorum is lost: tasks keep running, but nothing can be changed: 1 of 3 managers \
-         reply, and the quorum is 2: no reply from host1 ({first}:2377), host2 ({second}:2377)"
+         reply, and the quorum is 2: no reply from host1 ({first}:2377), host2 ({second}:2377). \
+         Only if they are gone for good and stay off, force a new cluster on one remaining manager"
     );
     for host in [1, 3, 4] {
         let status = until_problems(swarm.lab.host(host), &[&lost]);
         let remedy = status["Problems"][0]["Remedy"].as_str().unwrap();
-        assert!(status["HasQuorum"] == false && remedy.contains("--force-new-cluster"));
+        assert!(status["HasQuorum"] == false && !remedy.contains("--force-new-cluster"));
     }
     signal(Signal::SIGCONT);
     until_problems(swarm.lab.host(4), &[]);

@@ -119,9 +119,7 @@ fn problem(same: &[&Problem]) -> Vec<String> {
         summaries.join(", and ")
     )];
     lines.extend((!first.cause.is_empty()).then(|| format!("  cause: {}", first.cause)));
-    let words = std::iter::once("next:").chain(std::iter::repeat("or:"));
-    let commands = words.zip(last.remedy.lines());
-    lines.extend(commands.map(|(word, command)| format!("  {word:<6} {command}")));
+    lines.extend((!last.remedy.is_empty()).then(|| format!("  next:  {}", last.remedy)));
     lines
 }
 
@@ -169,7 +167,7 @@ mod tests {
             }),
             problems: vec![
                 of_web("error", "0 of 2 replicas run", "ps"),
-                of_web("warning", "web.1 is unhealthy", "logs\nupdate"),
+                of_web("warning", "web.1 is unhealthy", "logs"),
             ],
             warning: None,
         };
@@ -187,7 +185,6 @@ mod tests {
                 "ERROR    service web: 0 of 2 replicas run, and web.1 is unhealthy",
                 &cause,
                 "  next:  logs",
-                "  or:    update",
                 "",
                 "1 problem.",
             ]

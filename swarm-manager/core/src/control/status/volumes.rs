@@ -3,7 +3,7 @@
 use alloc::{format, string::String};
 
 use swarm_model::{
-    requests::node_argument,
+    requests::{Word, node_argument},
     store::Store,
     time::Timestamp,
     types::{Condition, ConditionKind, Node, NodeState, Task, Volume},
@@ -21,22 +21,37 @@ pub(super) fn with_volumes(store: &Store, mut task: Task, now: Timestamp) -> Tas
     let mut warnings = task_warnings(store, &task);
     if task.node.is_empty() && task.is_wanted() {
         let mut mounts = mounted(&task).into_iter();
-        let found = mounts.find_map(|it| promotion(store, store.volume(&it.name)?, now));
-        warnings.extend(found.map(|(copy, command)| {
-            let text = format!("{copy}: if the newer data is gone, use `{command}`");
-            Condition::new(ConditionKind::VolumeWarning, text)
+        warnings.extend(mounts.find_map(|mount| {
+            let found = promotion(store, store.volume(&mount.name)?, now)?;
+            let force = if found.needs_force { "--force " } else { "" };
+            let text = format!(
+                "{}: if the newer data is gone, use `volume adopt {force}{} {}`",
+                found.copy,
+                mount.name,
+                Word(found.host)
+            );
+            Some(Condition::new(ConditionKind::VolumeWarning, text))
         }));
     }
     task.status.edit_conditions(|all| all.extend(warnings));
     task
 }
 
-/// The standby copy of a volume whose home does not serve, and the command that promotes it.
-pub(super) fn promotion(
-    store: &Store,
+/// A standby copy that `volume adopt` can promote.
+pub(super) struct Promotion<'a> {
+    /// A sentence with the copy's place and age.
+    pub(super) copy: String,
+    /// The copy's node, as the command names it.
+    pub(super) host: &'a str,
+    pub(super) needs_force: bool,
+}
+
+/// The standby copy of a volume whose home does not serve.
+pub(super) fn promotion<'a>(
+    store: &'a Store,
     volume: &Volume,
     now: Timestamp,
-) -> Option<(String, String)> {
+) -> Option<Promotion<'a>> {
     let is_served = volume.is_served_by(store.node(&volume.node));
     let standby = volume.standby.as_ref().filter(|_| !is_served)?;
     // Beside a service's own copy a promotion takes `--force`, which a home's return would not stop.
@@ -50,12 +65,10 @@ pub(super) fn promotion(
     }
     let host = node_argument(store, holder);
     let age = standby.copy.as_ref()?.age(now);
-    // The managers refuse even a forced promotion on a home that has its data again.
-    let force = if volume.node == standby.copy_node {
-        "--force "
-    } else {
-        ""
-    };
-    let command = format!("volume adopt {force}{} {host}", volume.name);
-    Some((format!("its standby copy on {host} is {age} old"), command))
+    Some(Promotion {
+        copy: format!("its standby copy on {host} is {age} old"),
+        host,
+        // The managers refuse even a forced promotion on a home that has its data again.
+        needs_force: volume.node == standby.copy_node,
+    })
 }

@@ -11,6 +11,7 @@ use swarm_api::traffic::matrix::Edge;
 use swarm_model::labels::policy::{
     ALLOW, EGRESS, Identity, MODE, Party, Policy, Ports, Protected, Selector, Verdict, digests,
 };
+use swarm_model::requests::Advice;
 
 use super::evidence::{Attempts, Evidence};
 use super::pair::{Pair, Peer};
@@ -96,8 +97,8 @@ impl<'a> Suggestions<'a> {
                 .flat_map(|list| swarm_go::value::list(list));
             let mut rules: BTreeSet<&str> = rules.iter().map(String::as_str).collect();
             rules.extend(earlier.filter(|rule| *rule != "none"));
-            let list = Vec::from_iter(rules).join(",").replace('\'', r"'\''");
-            format!("swarm-manager service update --label-add '{label}={list}' {name}")
+            let label = format!("{label}={}", Vec::from_iter(rules).join(","));
+            Advice::new("swarm-manager service update --label-add {} {}", [&label, name]).to_string()
         })
     }
 

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use swarm_model::{
     labels::cron::{Schedule, show},
-    requests::{BackupActivity, Problem, ProblemKind},
+    requests::{Advice, BackupActivity, Problem, ProblemKind},
     store::Store,
     time::Timestamp,
     types::{Archive, Backups, Cluster, Recovery, Volume},
@@ -158,10 +158,12 @@ fn of_volume(name: &str, archive: &Archive) -> Vec<Problem> {
     let mut all = Vec::from_iter(of_archive(archive, "it", &new));
     if let Some((old, last)) = archive.shrunk_from.as_ref().zip(archive.snapshot.as_ref()) {
         let change = shrinkage([old.files, last.files], [old.bytes, last.bytes]);
-        let remedy = format!(
-            "swarm-manager backup run --force   # if that is intended; `backup ls {name}` lists the earlier data"
+        let remedy = "swarm-manager backup run --force   # if that is intended";
+        let cause = format!(
+            "it {} since {}; `backup ls {name}` lists the earlier data",
+            change.unwrap_or_default(),
+            show(old.time)
         );
-        let cause = format!("it {} since {}", change.unwrap_or_default(), show(old.time));
         all.push(
             new("its old snapshots are not pruned".into())
                 .because(cause)
@@ -231,7 +233,7 @@ fn of_awaited(backups: &Backups, volume: &Volume) -> Problem {
     match own.next_back().filter(|it| !it.error.is_empty()) {
         Some(failed) => private(problem, &failed.error),
         None if volume.snapshot().is_none() => (problem.because("it is not in the backup"))
-            .then(format!("swarm-manager volume adopt --empty {name} NODE")),
+            .then(Advice::new("swarm-manager volume adopt --empty {} NODE", [name])),
         None => problem.because(format!("it {}", lack(volume))),
     }
 }

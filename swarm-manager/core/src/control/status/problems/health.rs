@@ -3,7 +3,7 @@
 use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
-    requests::{Problem, ProblemKind, port_conflicts::name},
+    requests::{Advice, Problem, ProblemKind, node_argument, port_conflicts::name},
     store::Store,
     types::{FullDisk, HostFindings, Node},
 };
@@ -34,15 +34,15 @@ fn reported_sickness(node: &Node, found: &HostFindings) -> Option<Problem> {
         subject(node),
         "the node is sick, and new tasks avoid it",
     );
-    let on_node = |command| format!("{command}   # on {}", name(node));
+    let on_node = |template| Advice::new(template, [name(node)]);
     let mut problem = if let Some(cause) = unwritable(found) {
-        problem.because(cause).then(on_node("journalctl -k -n 50"))
+        problem.because(cause).then(on_node("journalctl -k -n 50   # on {}"))
     } else if let Some(disk) = found.disks.iter().find(|it| it.is_exhausted) {
-        with_full_disk(problem, disk).then(on_node("swarm-manager system df --verbose"))
+        with_full_disk(problem, disk).then(on_node("swarm-manager system df --verbose   # on {}"))
     } else if !found.containerd_error.is_empty() {
         problem
             .because(&found.containerd_error)
-            .then(on_node("systemctl status containerd"))
+            .then(on_node("systemctl status containerd   # on {}"))
     } else if !found.start_error.is_empty() {
         problem.because(format!(
             "its runtime starts no container: {}",
@@ -59,7 +59,7 @@ fn failed_starts(store: &Store, node: &Node) -> Option<Problem> {
     let id = Some(&node.status.failed_start).filter(|it| !it.is_empty())?;
     let summary = "the node is sick: tasks fail to start on it, and start on other nodes";
     let problem = Problem::new(ProblemKind::NodeSick, subject(node), summary)
-        .then(format!("swarm-manager node ps --no-trunc {}", name(node)));
+        .then(Advice::new("swarm-manager node ps --no-trunc {}", [node_argument(store, node)]));
     Some(match store.task(id) {
         Some(task) => with_error_of(problem, task),
         None => problem,

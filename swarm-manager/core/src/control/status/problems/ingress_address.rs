@@ -5,7 +5,7 @@ use alloc::{format, string::String, vec::Vec};
 use swarm_model::{
     constraint::Constraint,
     labels::ingress_address::constraints,
-    requests::{Problem, ProblemKind},
+    requests::{Advice, Problem, ProblemKind},
     store::Store,
     types::{AddressHolder, AddressReport},
 };
@@ -44,7 +44,7 @@ fn dead_port(store: &Store, record: &AddressHolder) -> Option<Problem> {
     let cause = format!(
         "{host} does not reply to {backup} in its subnet, so the switch port of one of them forwards nothing"
     );
-    let remedy = format!("ping ROUTER   # that subnet's, on {host} and on {backup}");
+    let remedy = Advice::new("ping ROUTER   # of that subnet, on {} and on {}", [&host, &backup]);
     Some(
         about(record, &format!("is also on {backup}"))
             .because(cause)
@@ -97,8 +97,9 @@ fn problem(store: &Store, record: &AddressHolder, constraints: &[Constraint]) ->
         let failed = new(&format!("has not moved to {host}")).because("its hook fails");
         // The hook's output may have the provider's token.
         let cause = format!("its hook fails: {}", report.hook_error);
-        let remedy = format!(
-            "journalctl -u swarm-agent -g hook   # on {host}\nswarm-manager swarm update --ingress-constraint node.hostname!={host}"
+        let remedy = Advice::new(
+            "journalctl -u swarm-agent -g hook   # on {}; or exclude it with --ingress-constraint",
+            [&host],
         );
         return Some(Problem { cause, ..failed }.then(remedy).severe());
     }

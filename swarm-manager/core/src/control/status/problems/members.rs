@@ -5,7 +5,7 @@ use alloc::{collections::BTreeMap, format, vec::Vec};
 
 use swarm_model::{
     id::NodeId,
-    requests::{Problem, ProblemKind, node_argument},
+    requests::{Advice, Problem, ProblemKind, node_argument},
     store::{Draft, Store},
     time::Timestamp,
     types::{Service, Task, Volume},
@@ -62,7 +62,7 @@ pub(super) fn problem(store: &Store, service: &Service, now: Timestamp) -> Optio
                 .because(format!(
                     "each stays with its volume, and they fail together with {home}"
                 ))
-                .then(format!("swarm-manager volume move {} {node}", volume.name));
+                .then(Advice::new("swarm-manager volume move {} {}", [&volume.name, node]));
             Some(problem)
         })
 }

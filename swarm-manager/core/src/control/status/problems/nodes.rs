@@ -9,7 +9,7 @@ use alloc::{
 
 use swarm_model::{
     floor,
-    requests::{Problem, ProblemKind, port_conflicts::name},
+    requests::{Advice, Problem, ProblemKind, node_argument, port_conflicts::name},
     store::Store,
     time::Timestamp,
     types::{
@@ -79,7 +79,7 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
                 is_error: is_down && node.spec.availability != Availability::Drain,
                 ..away(if is_down { DOWN } else { NOT_CONNECTED })
             };
-            let remedy = format!("systemctl restart swarm-agent   # on {}", problem.name);
+            let remedy = Advice::new("systemctl restart swarm-agent   # on {}", [&problem.name]);
             Vec::from([problem.then(remedy)])
         }
         NodeState::Down => Vec::from([Problem {
@@ -88,9 +88,9 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
         }]),
         NodeState::Disconnected if floor::is_refused(node) => {
             let problem = away("its release is too old, so it is refused").severe();
-            let remedy = format!(
+            let remedy = Advice::new(
                 "swarm-manager node ps {}   # these stay as they are until its upgrade",
-                problem.name
+                [node_argument(store, node)]
             );
             Vec::from([problem.then(remedy)])
         }
@@ -131,9 +131,9 @@ fn flow_table(node: &Node, causes: &[Condition]) -> Problem {
         "its flow table is nearly full"
     };
     let found = Problem::new(ProblemKind::MapFull, subject(node), summary);
-    let remedy = format!(
+    let remedy = Advice::new(
         "systemctl restart swarm-agent   # on {}, with a higher SWARM_CONNTRACK_MAX in /etc/default/swarm-agent",
-        found.name
+        [&found.name]
     );
     Problem {
         is_error,

@@ -6,7 +6,7 @@ use core::time::Duration;
 use swarm_model::{
     constraint::Constraint,
     labels::review::ignored_label,
-    requests::{Problem, ProblemKind, port_conflicts::name, public_error},
+    requests::{Advice, Problem, ProblemKind, port_conflicts::name, public_error},
     store::Store,
     time::Timestamp,
     types::{
@@ -149,7 +149,7 @@ pub(super) fn with_error_of(problem: Problem, task: &Task) -> Problem {
         .as_ref()
         .is_some_and(|it| it.exit_code != 0);
     if problem.kind == ProblemKind::JobFailed.name() && !has_run {
-        let remedy = format!("swarm-manager service ps --no-trunc {}", problem.name);
+        let remedy = Advice::new("swarm-manager service ps --no-trunc {}", [&problem.name]);
         return problem.then(remedy);
     }
     if problem.cause.is_empty() && task.status.state == TaskState::Complete {
@@ -273,7 +273,7 @@ impl Review<'_> {
         (!self.store.nodes().any(fits)).then(|| {
             self.problem(ProblemKind::MissingReplicas, "it runs on no node")
                 .because("no node meets its constraints")
-                .then(format!("swarm-manager service inspect --pretty {name}"))
+                .then(Advice::new("swarm-manager service inspect --pretty {}", [name]))
         })
     }
 

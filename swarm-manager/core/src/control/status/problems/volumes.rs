@@ -4,7 +4,7 @@ use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     labels::volume::standby,
-    requests::{Problem, ProblemKind, node_argument},
+    requests::{Advice, Problem, ProblemKind, node_argument},
     store::Store,
     time::Timestamp,
     types::{
@@ -19,14 +19,17 @@ use crate::volumes::{backups::settings, meets_constraints};
 
 pub(super) fn problems(store: &Store, volume: &Volume, now: Timestamp) -> Vec<Problem> {
     let found = of_home(store, volume).into_iter();
-    let Some((copy, command)) = promotion(store, volume, now) else {
+    let Some(promotion) = promotion(store, volume, now) else {
         return found.chain(of_standby(store, volume, now)).collect();
     };
-    let remedy = format!(
-        "swarm-manager {command}   # if the newer data on {} is gone",
-        volume.hostname
-    );
-    found.map(|it| it.because(&copy).then(&remedy)).collect()
+    let template = if promotion.needs_force {
+        "swarm-manager volume adopt --force {} {}   # if the newer data on {} is gone"
+    } else {
+        "swarm-manager volume adopt {} {}   # if the newer data on {} is gone"
+    };
+    let remedy = Advice::new(template, [&volume.name, promotion.host, &volume.hostname]);
+    let advise = |problem: Problem| problem.because(&promotion.copy).then(remedy.clone());
+    found.map(advise).collect()
 }
 
 /// A copy that is missing, that has missed two cycles, or whose last cycle has failed.
@@ -58,9 +61,9 @@ fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem>
         .after(copy.frozen_at)
         .and_then(|it| schedule.after(it));
     if record.looks_wiped && record.obstacle.is_empty() {
-        let remedy = format!(
+        let remedy = Advice::new(
             "swarm-manager volume sync --force {}   # if that is intended",
-            volume.name
+            [&volume.name]
         );
         Some(old.because(&record.error).then(remedy))
     } else if !record.message().is_empty() {
@@ -69,7 +72,7 @@ fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem>
         Some(old.because(format!("{host} is down")))
     } else if holder.spec.availability == Availability::Drain && record.node == holder.id {
         let node = node_argument(store, holder);
-        let remedy = format!("swarm-manager node update --availability active {node}");
+        let remedy = Advice::new("swarm-manager node update --availability active {}", [node]);
         Some(old.because(format!("{host} is drained")).then(remedy))
     } else if second.is_some_and(|it| it + GRACE < now) {
         Some(old.because(
@@ -80,9 +83,9 @@ fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem>
             .tasks_of_service(&service.id)
             .filter(|it| it.is_wanted())
             .find_map(image_volume)?;
-        let remedy = format!(
+        let remedy = Advice::new(
             "swarm-manager service update --mount-add src=NAME,dst=PATH {}",
-            record.service
+            [&record.service]
         );
         Some(
             new("its standby copy lacks data")
@@ -121,7 +124,7 @@ fn of_home(store: &Store, volume: &Volume) -> Option<Problem> {
         return match store.node(&volume.node).filter(|_| has_no_choice) {
             Some(home) => {
                 let home = node_argument(store, home);
-                Some(problem.then(format!("swarm-manager volume adopt {name} {home}")))
+                Some(problem.then(Advice::new("swarm-manager volume adopt {} {}", [name, home])))
             }
             None => Some(problem),
         };
@@ -151,9 +154,9 @@ fn of_deletion(store: &Store, volume: &Volume) -> Option<Problem> {
 
     let summary = format!("its data is missing on {}", volume.hostname);
     let cause = format!("{} runs with the deleted directory", task.name());
-    let remedy = format!(
+    let remedy = Advice::new(
         "swarm-manager service update --force {}   # begins without the data",
-        task.service_annotations.name
+        [&task.service_annotations.name]
     );
     let problem = Problem::new(ProblemKind::Volume, ["volume", name, name], summary);
     Some(problem.because(cause).then(remedy).severe())
@@ -161,17 +164,16 @@ fn of_deletion(store: &Store, volume: &Volume) -> Option<Problem> {
 
 /// The command that lets the tasks of a volume run without its home and without a standby copy. It
 /// takes the data of the last backup, or else what a move has left, or else begins without data.
-fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
+fn end_of_wait(store: &Store, volume: &Volume) -> Option<Advice> {
     let needs_choice = volume.waits_for_home() || volume.is_outdated;
     if !needs_choice || volume.awaits_restore || volume.data == VolumeData::Expected {
         return None;
     }
-    let name = &volume.name;
-    let condition = format!("if the data on {} is gone", volume.hostname);
+    let (name, lost) = (&volume.name, &volume.hostname);
     // An old disk image may still be newer than the last snapshot.
     if volume.snapshot().is_some() && settings(store).is_some() && !volume.is_outdated {
-        return Some(format!(
-            "swarm-manager volume restore --force {name}   # {condition}"
+        return Some(Advice::new(
+            "swarm-manager volume restore --force {}   # if the data on {} is gone", [name, lost]
         ));
     }
 
@@ -180,12 +182,12 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
         home.filter(|home| volume.is_outdated && home.status.state != NodeState::Down)
     {
         let home = node_argument(store, home);
-        let other = volume
-            .snapshot()
-            .map_or("", |_| "; `backup ls` shows whether a snapshot is newer");
-        return Some(format!(
-            "swarm-manager volume adopt {name} {home}   # to go on with the older data{other}"
-        ));
+        let template = if volume.snapshot().is_some() {
+            "swarm-manager volume adopt {} {}   # to go on with the older data, unless a backup is newer"
+        } else {
+            "swarm-manager volume adopt {} {}   # to go on with the older data"
+        };
+        return Some(Advice::new(template, [name, home]));
     }
 
     let users = volume.users.iter().filter(|user| user.is_deployed);
@@ -201,15 +203,15 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<String> {
     let mut holders = sealed.filter_map(|copy| store.node(&copy.node));
     if let Some(holder) = holders.find(fits) {
         let holder = node_argument(store, holder);
-        return Some(format!(
-            "swarm-manager volume adopt {name} {holder}   # {condition}"
+        return Some(Advice::new(
+            "swarm-manager volume adopt {} {}   # if the data on {} is gone", [name, holder, lost]
         ));
     }
 
     let mut nodes = store.node(&volume.node).into_iter().chain(store.nodes());
     let node = node_argument(store, nodes.find(fits)?);
-    Some(format!(
-        "swarm-manager volume adopt --empty {name} {node}   # {condition}"
+    Some(Advice::new(
+        "swarm-manager volume adopt --empty {} {}   # if the data on {} is gone", [name, node, lost]
     ))
 }
 
@@ -222,7 +224,7 @@ pub(super) fn with_end_of_writer(store: &Store, problem: Problem) -> Problem {
     };
 
     let node = node_argument(store, node);
-    problem.then(format!(
-        "swarm-manager node update --availability drain {node}   # if that task has ended"
+    problem.then(Advice::new(
+        "swarm-manager node update --availability drain {}   # if that task has ended", [node]
     ))
 }
