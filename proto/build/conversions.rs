@@ -12,7 +12,7 @@ use prost_types::{
 
 /// Core types outside `swarm_model::types`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 19] = [
+const ELSEWHERE: [(&str, &str); 20] = [
     (
         "swarm_model::types",
         "Archive Repository BackupSnapshot=Snapshot BackupFault BackupRun BackupPhase Recovery RestoreOrder RestorePhase VolumeRestore",
@@ -46,6 +46,10 @@ const ELSEWHERE: [(&str, &str); 19] = [
     ),
     ("swarm_model::requests", "PluginLeftover=Leftover"),
     ("swarm_model::import", "CopyVerdict=Verdict"),
+    (
+        "swarm_model::netfilter",
+        "FirewallDump=Dump HostTopology=Topology HostRoute=Route",
+    ),
     (
         "swarm_model::agent_call",
         "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault HostUsage TaskUsage StandaloneContainer DiagnosticFile CaptureRequest CaptureBatch CapturedFrame",

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | messages | `requests`, `assignments`, `agent_call`, `author`, `ca`, `import`, `local_images`, `rollout`, `volumes` |
 //! | rules of specs | `feature_level`, `floor`, `labels`, `local_networks`, `logs`, `network`, `spec`, `spec_templates` |
-//! | helpers | `backoff`, `backup_store`, `bans`, `error`, `limits`, `matrix`, `spelling`, `standalone` |
+//! | helpers | `backoff`, `backup_store`, `bans`, `error`, `limits`, `matrix`, `netfilter`, `spelling`, `standalone` |
 //! | replicated state | `store`, `types`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -42,6 +42,7 @@ pub mod local_images;
 pub mod local_networks;
 pub mod logs;
 pub mod matrix;
+pub mod netfilter;
 mod network;
 pub mod requests;
 pub mod rollout;

@@ -11,7 +11,10 @@ use swarm_model::{
     types::{HeldPort, MIN_UNDERLAY_MTU, Protocol, Subnet},
 };
 
-use crate::datapath::HostRules;
+use crate::{
+    datapath::HostRules,
+    host_firewall::{self, Firewall},
+};
 
 /// The advice for a kernel without BTF.
 pub const KERNEL_WITH_BTF: &str = "boot a kernel with CONFIG_DEBUG_INFO_BTF=y: Raspberry Pi OS has none, so on a Pi install Ubuntu, or Debian with linux-image-arm64";
@@ -52,6 +55,24 @@ pub struct Finding {
     pub found: String,
     /// What to do; empty if there is nothing.
     pub advice: String,
+}
+
+/// The row about the host's firewalls.
+pub fn of_firewall(firewall: &Firewall) -> Finding {
+    let (verdict, found, advice) = match firewall.bypassed() {
+        Some(found) => (Verdict::Warning, found, host_firewall::ADVICE),
+        None => (
+            Verdict::Ok,
+            "found no ban list, ufw, firewalld or rule in DOCKER-USER".into(),
+            "",
+        ),
+    };
+    Finding {
+        subject: "firewall",
+        verdict,
+        found,
+        advice: advice.into(),
+    }
 }
 
 /// A network interface that carries the host's own traffic.

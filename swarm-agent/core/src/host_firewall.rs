@@ -1,82 +1,72 @@
 //! The firewalls of a host that an operator may expect to protect published ports. The programs
-//! take those packets before netfilter sees them.
+//! take those packets before netfilter sees them, and apply only the rules that close a port.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{format, string::String, sync::Arc, vec::Vec};
 
-use crate::host_check::{Finding, Verdict};
+use swarm_model::netfilter::{Dump, Publication, Restriction, Ruleset, Topology};
 
-/// The chains of iptables that [`Rules::iptables`] needs.
-pub const CHAINS: [&str; 3] = [DOCKER, UFW, FIREWALLD];
-/// The chain for the operator's rules about containers.
-pub const DOCKER: &str = "DOCKER-USER";
 /// `ufw disable` deletes this chain, and leaves others.
 const UFW: &str = "ufw-user-input";
 /// Exists if firewalld has iptables as its backend.
 const FIREWALLD: &str = "INPUT_ZONES";
+/// In the listing of nftables, if that is firewalld's backend.
+const FIREWALLD_TABLE: &str = r#""firewalld""#;
 
-const ADVICE: &str = "use allow-lists and `swarm-manager ban` for published ports";
+/// What to do about the rules that published ports bypass.
+pub(crate) const ADVICE: &str = "use allow-lists and `swarm-manager ban` for published ports";
 
-/// What the host's tools have printed. A tool that is missing has printed nothing.
-#[derive(Clone, Debug, Default)]
-pub struct Rules {
-    /// `iptables -S CHAIN` and `ip6tables -S CHAIN`.
-    pub iptables: String,
-    /// `nft list tables`.
-    pub nft_tables: String,
+/// A host's rules. It is cheap to clone and to compare with a clone.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Firewall {
+    ruleset: Arc<Ruleset>,
+    /// The names of what published ports bypass.
+    bypassed: Vec<&'static str>,
+    pub topology: Topology,
 }
 
-impl Rules {
-    /// Names what published ports bypass.
-    fn bypassed(&self) -> Option<String> {
-        let has_chain = |name| {
-            self.iptables
-                .lines()
-                .any(|it| it.strip_prefix("-N ") == Some(name))
-        };
-        let is_operators = |line: &str| {
-            let rule = line
-                .strip_prefix("-A ")
-                .and_then(|it| it.strip_prefix(DOCKER));
-            // dockerd adds this one itself.
-            rule.is_some_and(|rule| rule != " -j RETURN")
-        };
-        let has_firewalld = self
-            .nft_tables
-            .lines()
-            .any(|it| it == "table inet firewalld");
+impl Firewall {
+    pub fn new(dump: &Dump) -> Self {
+        let ruleset = Ruleset::parse(dump);
+        let has_table = (dump.nftables.iter()).any(|listing| listing.contains(FIREWALLD_TABLE));
         let all = [
-            (
-                "the rules in DOCKER-USER",
-                self.iptables.lines().any(is_operators),
-            ),
-            ("ufw", has_chain(UFW)),
-            ("firewalld", has_firewalld || has_chain(FIREWALLD)),
+            ("ban lists", ruleset.has_bans()),
+            ("the rules in DOCKER-USER", ruleset.has_docker_user_rules()),
+            ("ufw", ruleset.has_chain(UFW)),
+            ("firewalld", has_table || ruleset.has_chain(FIREWALLD)),
         ];
-        let found: Vec<&str> = all.iter().filter(|it| it.1).map(|it| it.0).collect();
-        (!found.is_empty()).then(|| format!("published ports bypass {}", found.join(" and ")))
+        let found = all.into_iter().filter(|(_, is_found)| *is_found);
+        Self {
+            bypassed: found.map(|(name, _)| name).collect(),
+            ruleset: Arc::new(ruleset),
+            topology: Topology::default(),
+        }
     }
 
-    /// The row of `swarm-agent check`.
-    pub fn finding(&self) -> Finding {
-        let (verdict, found, advice) = match self.bypassed() {
-            Some(found) => (Verdict::Warning, found, ADVICE),
-            None => (
-                Verdict::Ok,
-                "found no ufw, firewalld or rule in DOCKER-USER".into(),
-                "",
-            ),
-        };
-        Finding {
-            subject: "firewall",
-            verdict,
-            found,
-            advice: advice.into(),
-        }
+    /// Whether a rule may close a port. Only then does the topology matter.
+    pub fn names_ports(&self) -> bool {
+        self.ruleset.names_ports()
+    }
+
+    /// The clients of a port that a rule closes. The host and its containers are always among them.
+    pub fn closure(&self, port: Publication) -> Option<Restriction> {
+        let mut restriction = self.ruleset.closure(port, &self.topology)?;
+        let own = self.topology.addresses.iter().copied();
+        restriction.admitted.extend(own.map(ipnet::IpNet::from));
+        Some(restriction)
+    }
+
+    /// Names what published ports bypass.
+    pub(crate) fn bypassed(&self) -> Option<String> {
+        let names = self.bypassed.join(" and ");
+        (!names.is_empty()).then(|| format!("published ports bypass {names}"))
     }
 
     /// The warning in the node's status.
     pub fn warning(&self) -> Option<String> {
-        self.bypassed().map(|found| format!("{found}: {ADVICE}"))
+        let found = self.bypassed()?;
+        Some(format!(
+            "{found}, except rules that drop a port by its number: {ADVICE}"
+        ))
     }
 }
 
@@ -86,20 +76,28 @@ mod tests {
 
     #[test]
     fn only_active_firewalls_and_the_operators_own_rules_are_named() {
-        let blocking = "-N DOCKER-USER\n-A DOCKER-USER -s 192.0.2.1/32 -j DROP\n-N ufw-user-input";
-        for (iptables, nft_tables, expected) in [
-            ("", "table ip filter", None),
-            ("-N DOCKER-USER\n-A DOCKER-USER -j RETURN", "", None),
-            (blocking, "", Some("the rules in DOCKER-USER and ufw")),
-            ("", "table ip nat\ntable inet firewalld", Some("firewalld")),
-            ("-N INPUT_ZONES", "", Some("firewalld")),
+        let chain = ":DOCKER-USER - [0:0]\n";
+        let returning = format!("{chain}-A DOCKER-USER -j RETURN");
+        let blocking = format!("{chain}:ufw-user-input -\n-A DOCKER-USER -s 192.0.2.1/32 -j DROP");
+        let of_firewalld = r#"{"nftables": [{"chain": {"family": "inet", "table": "firewalld"}}]}"#;
+        for (rules, nftables, expected) in [
+            ("", "", None),
+            (returning.as_str(), "", None),
+            (
+                &blocking,
+                "",
+                Some("ban lists and the rules in DOCKER-USER and ufw"),
+            ),
+            ("", of_firewalld, Some("firewalld")),
+            (":INPUT_ZONES - [0:0]", "", Some("firewalld")),
         ] {
-            let rules = Rules {
-                iptables: iptables.into(),
-                nft_tables: nft_tables.into(),
+            let dump = Dump {
+                iptables: format!("*filter\n{rules}"),
+                nftables: [nftables.into()].into(),
+                ..Dump::default()
             };
             let expected = expected.map(|names| format!("published ports bypass {names}"));
-            assert_eq!(rules.bypassed(), expected);
+            assert_eq!(Firewall::new(&dump).bypassed(), expected);
         }
     }
 }

@@ -83,7 +83,10 @@ impl Network {
             .create_decapsulator(own, node.filter(|_| vxlan.is_some()))
             .await;
         let links = decapsulator.as_ref().map_or_default(|it| it.links);
-        let network = rules::read(netlink, own).await?;
+        let mut network = rules::read(netlink, own).await?;
+        network.firewall = crate::host::firewall::Reader::default()
+            .read(netlink)
+            .await?;
         let config = self.config(programs(own, node, vxlan, links)?, &network);
         plane.load(config, self.facts(node, network)).await?;
         let sandboxes = self.sandboxes()?.clone();

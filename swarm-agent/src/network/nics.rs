@@ -6,17 +6,18 @@ use std::{net::IpAddr, time::Duration};
 
 use swarm_agent_core::datapath::HostNetwork;
 use swarm_agent_datapath::enable_fib_lookup;
-use swarm_agent_net::{Netlink, NetlinkMonitor};
+use swarm_agent_net::{NetError, Netlink, NetlinkMonitor};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::datapath::{DataPlane, DataPlaneError};
-use crate::host::rules;
+use crate::host::{firewall, rules};
 
 /// Delay before the next attempt when something has failed and nothing changes meanwhile.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The longest time between two readings. No event reports a change of what is only warned of.
+/// The longest time between two readings. No event reports a change of the firewall, or of what is
+/// only warned of.
 const REREAD: Duration = Duration::from_secs(30);
 
 /// Passes every change on to the data plane until that is unloaded.
@@ -41,6 +42,7 @@ pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, adve
 struct Watcher {
     plane: DataPlane,
     known: Option<HostNetwork>,
+    firewall: firewall::Reader,
     /// The address at which other hosts reach this one. Behind a NAT it is none of the host's own.
     advertised: IpAddr,
     was_ours: bool,
@@ -51,6 +53,7 @@ impl Watcher {
         Self {
             plane,
             known: None,
+            firewall: firewall::Reader::default(),
             advertised,
             was_ours: false,
         }
@@ -66,7 +69,7 @@ impl Watcher {
     ) -> Result<(), DataPlaneError> {
         loop {
             enable_fib_lookup();
-            let updated = match rules::read(netlink, own).await {
+            let updated = match self.read(netlink, own).await {
                 Ok(network) => self.update(network).await,
                 Err(error) => Err(DataPlaneError::Kernel(error.to_string())),
             };
@@ -82,6 +85,13 @@ impl Watcher {
                 return Ok(());
             }
         }
+    }
+
+    async fn read(&mut self, netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
+        Ok(HostNetwork {
+            firewall: self.firewall.read(netlink).await?,
+            ..rules::read(netlink, own).await?
+        })
     }
 
     async fn update(&mut self, network: HostNetwork) -> Result<(), DataPlaneError> {

@@ -5,8 +5,8 @@
 use swarm_abi::Addr;
 use swarm_abi::hdr::tcp;
 use swarm_abi::maps::{
-    ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointValue, HOST_MODE, InterfaceValue, NodeValue,
-    PEER_NODES, PEER_OUTSIDE, RULE_DENIED,
+    ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointValue, FIREWALLED, HOST_MODE, InterfaceValue,
+    NodeValue, PEER_NODES, PEER_OUTSIDE, RULE_DENIED,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -59,7 +59,7 @@ pub fn check_published_reply(
 ) -> Result<(), DropReason> {
     check_bans_of(cx, client)?;
     let port = maps::published_at(cx, addr, cx.tuple.proto, port_be);
-    if port.is_some_and(|port| !is_allowed(cx, port, client)) {
+    if port.is_some_and(|port| port.flags & FIREWALLED == 0 && !is_allowed(cx, port, client)) {
         return Err(DropReason::NotAllowed);
     }
     Ok(())

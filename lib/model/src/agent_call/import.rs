@@ -84,6 +84,9 @@ pub struct Survey {
     pub stopped_containers: Vec<SurveyedContainer>,
     /// The names of all volumes in Docker, except anonymous ones.
     pub docker_volumes: Vec<String>,
+    /// The host's rules of iptables, for those in `DOCKER-USER`.
+    pub firewall: crate::netfilter::Dump,
+    pub topology: crate::netfilter::Topology,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

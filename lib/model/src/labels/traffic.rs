@@ -269,6 +269,16 @@ impl Rules {
     }
 }
 
+/// Whether the labels have an allow-list that applies to a port.
+pub fn has_allow_list(labels: &Labels, port: u32, protocol: &str) -> bool {
+    let common = alloc::format!("{PREFIX}{ALLOW}");
+    let own = [
+        alloc::format!("{common}.{port}"),
+        port_label(port, protocol),
+    ];
+    labels.contains_key(&common) || own.iter().any(|label| labels.contains_key(label))
+}
+
 /// Those of the labels that restrict published ports.
 pub(super) fn allow_lists(all: &Labels) -> Labels {
     let mut lists = labels(all);

@@ -66,7 +66,10 @@ mod tests {
 
     #[test]
     fn plain_names_print_as_they_are() {
-        let advice = Advice::new("volume move {} {}   # to {}", ["shop_db", "node-1.lan", "a b"]);
+        let advice = Advice::new(
+            "volume move {} {}   # to {}",
+            ["shop_db", "node-1.lan", "a b"],
+        );
         assert_eq!(
             advice.to_string(),
             "volume move shop_db node-1.lan   # to 'a b'"
@@ -91,7 +94,7 @@ mod tests {
             let printed = names.iter().map(|name| name.replace(char::is_control, "\u{fffd}"));
             let expected: String = printed.map(|name| ["<", &name, ">\n"].concat()).collect();
             prop_assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
-            prop_assert_eq!(output.stderr, []);
+            prop_assert!(output.stderr.is_empty());
         }
     }
 }

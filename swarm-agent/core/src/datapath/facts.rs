@@ -13,6 +13,7 @@ use swarm_model::{
 };
 
 use super::HostRules;
+use crate::host_firewall::Firewall;
 
 /// The addresses and interfaces of this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +62,7 @@ pub struct HostNetwork {
     pub ipsec: Vec<IpsecPolicy>,
     /// Its rules that the programs may bypass.
     pub rules: HostRules,
+    pub firewall: Firewall,
 }
 
 /// An interface of the host outside the overlay.

@@ -81,6 +81,7 @@ pub struct Planner {
     endpoints: EndpointEntries,
     members: Members,
     floating: Floating,
+    firewall_warning: Option<alloc::string::String>,
 }
 
 /// An endpoint before and after a change.
@@ -114,6 +115,11 @@ impl Planner {
         &self.domain_rules
     }
 
+    /// Names a port that the host's firewall closes for more clients than it would under dockerd.
+    pub fn firewall_warning(&self) -> Option<&str> {
+        self.firewall_warning.as_deref()
+    }
+
     /// Changes the plan. Returns the entries that may have changed, of which only the keys count,
     /// or `None` if any may have.
     pub fn update(&mut self, assignments: &Assignments, facts: &LocalFacts) -> Option<DesiredMaps> {
@@ -144,7 +150,8 @@ impl Planner {
         local_endpoints(view, maps);
         standalone_plan::plan_interfaces(view, maps);
         let tables = balancing(view, maps);
-        let meshed = published(view, &tables, maps);
+        let (meshed, firewall_warning) = published(view, &tables, maps);
+        self.firewall_warning = firewall_warning;
         socket_lb_entries(view, maps);
         plan_policies(&view.policies, maps);
         ipv6::add_entries(view, maps);

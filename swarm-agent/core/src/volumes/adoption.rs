@@ -129,7 +129,8 @@ impl Adoption<'_> {
             format!("the {kind} copy of volume {name} on {host} {age}, and lacks all later writes");
         match served.filter(|_| !self.is_forced) {
             Some(Volume { name, hostname, .. }) => Err(format!(
-                "{warning}. The home {hostname} is not down, and has the current data: `volume move {name} {}` loses nothing. To return to the older copy, add --force", Word(host)
+                "{warning}. The home {hostname} is not down, and has the current data: `volume move {name} {}` loses nothing. To return to the older copy, add --force",
+                Word(host)
             )),
             None => Ok(warning),
         }

@@ -14,7 +14,10 @@ use std::{
 use anyhow::ensure;
 use clap::ArgMatches;
 use containerd_client::services::v1::version_client::VersionClient;
-use swarm_agent_core::host_check::{Finding, Host, Interface, Kernel, Verdict, findings};
+use swarm_agent_core::host_check::{
+    Finding, Host, Interface, Kernel, Verdict, findings, of_firewall,
+};
+use swarm_agent_core::host_firewall::Firewall;
 use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, try_programs, xdp_nics};
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_model::{
@@ -44,7 +47,8 @@ pub(crate) fn run(flags: &ArgMatches) -> anyhow::Result<()> {
         .build()?;
     let (options, of_options) = options::of_unit(flags)?;
     let mut findings = findings(&runtime.block_on(gather(&options))?);
-    findings.push(runtime.block_on(firewall::read()).finding());
+    let dump = runtime.block_on(firewall::dump())?;
+    findings.push(of_firewall(&Firewall::new(&dump)));
     findings.push(of_restic(&options));
     findings.extend(of_options);
     put(table(&findings)?)?;

@@ -24,7 +24,7 @@ use crate::{
         node_key::NodeKey,
     },
     config::Options,
-    host::{devices, facts::HostFacts, findings::Findings, firewall, port_conflicts},
+    host::{devices, facts::HostFacts, findings::Findings, port_conflicts},
     state::{KnownManager, Machine, NodeState, StateDir},
     worker,
 };
@@ -138,7 +138,7 @@ impl Connection {
             },
             facts: certificates.facts(),
             held_ports: port_conflicts::follow().await,
-            warnings: firewall::add_warning(self.warnings),
+            warnings: self.warnings,
             ejections: self.ejections,
             findings: self.findings.subscribe(),
             addresses: self.addresses,

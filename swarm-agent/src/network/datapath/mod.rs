@@ -75,7 +75,7 @@ enum Change {
     Attach(Owner, Attached),
     Detach(Owner),
     Assign(Arc<Assignments>),
-    Network(HostNetwork),
+    Network(Box<HostNetwork>),
     /// The node's VXLAN device.
     Tunnel(u32),
     /// The interfaces that encrypt.
@@ -271,7 +271,7 @@ impl DataPlane {
 
     /// Makes the node reachable through these interfaces and at these addresses of the host.
     pub(crate) async fn set_network(&self, network: HostNetwork) -> Result<(), DataPlaneError> {
-        self.change(Change::Network(network)).await
+        self.change(Change::Network(Box::new(network))).await
     }
 
     /// Compares the kernel's maps with the plan and repairs them. Also returns the number of

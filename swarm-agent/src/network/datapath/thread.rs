@@ -290,7 +290,7 @@ impl Plane {
             Change::Hold(address, None) => drop(self.facts.held.remove(&address)),
             Change::Secure(devices) => self.facts.secure = devices,
             Change::Network(network) => {
-                self.facts.network = network;
+                self.facts.network = *network;
                 self.attach_nics()?;
             }
             Change::Tunnel(ifindex) => self.datapath.attach_task_interface(ifindex)?,
@@ -406,6 +406,8 @@ impl Plane {
         let mut warnings: Vec<String> = refusals.collect();
         let bypassed = self.facts.network.rules.bypassed().into_iter();
         warnings.extend(bypassed.map(|(found, advice)| format!("{found}: {advice}")));
+        warnings.extend(self.facts.network.firewall.warning());
+        warnings.extend(self.planner.firewall_warning().map(str::to_owned));
         let limit = NodeDescription::MAX_ADDRESSES;
         if self.facts.network.reported.len() > limit {
             warnings.push(format!(

@@ -60,9 +60,9 @@ pub use policy::{
     RuleValue, Traffic, VerdictCount, VerdictKey,
 };
 pub use services::{
-    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HAS_FALLBACK,
-    HOST_MODE, MAGLEV_SIZE, MASQUERADED, MaglevKey, MaglevTable, NO_IPV4, NO_IPV6, PER_PACKET,
-    PublishedKey, PublishedValue, STANDALONE, ServiceKey, ServiceValue, WAKES, Wake,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, FIREWALLED,
+    HAS_FALLBACK, HOST_MODE, MAGLEV_SIZE, MASQUERADED, MaglevKey, MaglevTable, NO_IPV4, NO_IPV6,
+    PER_PACKET, PublishedKey, PublishedValue, STANDALONE, ServiceKey, ServiceValue, WAKES, Wake,
     fallback_table,
 };
 pub use socket_lb::{

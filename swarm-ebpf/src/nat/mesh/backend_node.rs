@@ -2,7 +2,7 @@
 
 use swarm_abi::conntrack::tcp_state;
 use swarm_abi::hdr::ipproto;
-use swarm_abi::maps::{FLOW_CONTINUED, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI};
+use swarm_abi::maps::{FIREWALLED, FLOW_CONTINUED, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI};
 use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
 
@@ -33,7 +33,7 @@ pub fn from_ingress_node(cx: &mut Context, packet: Packet) -> Outcome {
     }
     policy::check_bans(cx)?;
     let published = maps::published_port(cx, cx.tuple.proto, cx.tuple.dport_be);
-    if let Some(published) = published {
+    if let Some(published) = published.filter(|port| port.flags & FIREWALLED == 0) {
         policy::check_allow_list(cx, published)?;
     }
     let known = known_task(cx).filter(|task| !has_wrong_family(cx, packet, task));

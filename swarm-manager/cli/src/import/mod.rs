@@ -8,11 +8,13 @@
 //! | `plan` | which services move together, and with which volumes and images |
 //! | `volumes` | what happens to each volume of a group |
 //! | `service`, `objects` | one service; networks, secrets, configs and node labels |
+//! | `firewall` | allow-lists in place of the rules in `DOCKER-USER` |
 //! | `task_volumes` | anonymous volumes, and those of slots |
 //! | `plugin_volumes` | the volumes of plugins |
 //! | `plugins` | the other plugins that networks, secrets and services need |
 //! | `world`, `parking` | what was read; how a service is kept from running |
 
+mod firewall;
 mod objects;
 pub(crate) mod parking;
 mod plan;

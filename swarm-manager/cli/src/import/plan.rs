@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarm_model::import::{Phase, Stage};
 use swarm_model::types::Labels;
 
+use super::firewall;
 use super::objects::{self, Action, Object};
 use super::service::Candidate;
 use super::volumes::{Direction, Transfer, Volumes, size, transfer};
@@ -108,6 +109,10 @@ impl Plan {
         chosen.sort_by(|one, other| one.name.cmp(&other.name));
         let mut plan = Self::default();
         if !request.undo {
+            let chains = firewall::chains(world);
+            for service in &mut chosen {
+                firewall::carry_over(service, &chains);
+            }
             plan.add_objects(world, &chosen);
             plan.images = images(world, &chosen);
             plan.notes.extend(notes(world, &chosen));

@@ -416,3 +416,50 @@ fn the_volume_of_a_plugin_is_named_with_its_driver_and_pins_its_service_unless_i
         assert_eq!(options["DriverConfig"]["Name"], "ebs:latest");
     }
 }
+
+#[test]
+fn a_port_keeps_the_plain_rules_of_docker_user_or_its_service_stays() {
+    const LABEL: &str = "swarm.traffic.allow.5432/tcp";
+    let plan_with = |rules: [&str; 2], mode: &str, labels: Value| {
+        let mut world = world();
+        for (host, rule) in world.hosts.iter_mut().zip(rules) {
+            host.survey.firewall.iptables =
+                format!("*filter\n:DOCKER-USER - [0:0]\n-A DOCKER-USER {rule}");
+        }
+        let mut db = spec("db", &json!([]));
+        db["Labels"] = labels;
+        db["EndpointSpec"] = json!({"Ports": [
+            {"Protocol": "tcp", "PublishedPort": 5432, "TargetPort": 80, "PublishMode": mode},
+        ]});
+        add(&mut world.docker, db, &["d1"]);
+        plan(&world, false)
+    };
+    let list = |plan: &Plan| {
+        assert_eq!(plan.refusals(), [""; 0]);
+        let db = plan.services().next().unwrap();
+        db.spec.labels.get(LABEL).cloned()
+    };
+    let (empty, office, ban) = (
+        "-j RETURN",
+        "! -s 192.0.2.0/24 -j DROP",
+        "-s 192.0.2.9/32 -j DROP",
+    );
+
+    assert_eq!(list(&plan_with([empty; 2], "ingress", json!({}))), None);
+    for (rules, mode) in [([office; 2], "ingress"), ([office, empty], "host")] {
+        assert_eq!(
+            list(&plan_with(rules, mode, json!({}))).unwrap(),
+            "192.0.2.0/24"
+        );
+    }
+    assert_refused(
+        &plan_with([office, empty], "ingress", json!({})),
+        "new1 and new2 admit different clients",
+    );
+    assert_refused(
+        &plan_with([ban; 2], "ingress", json!({})),
+        "no allow-list can replace `-A DOCKER-USER -s 192.0.2.9/32 -j DROP` on new1",
+    );
+    let public = json!({"swarm.traffic.allow": "0.0.0.0/0,::/0"});
+    assert_eq!(list(&plan_with([ban; 2], "ingress", public)), None);
+}

@@ -224,7 +224,8 @@ pub(super) fn away_from_docker(world: &World, service: &Candidate) -> Vec<String
         let before = &nodes.first()?.name;
         (nodes.iter().all(|host| host.id != home.node_id)).then(|| {
             format!(
-                "its volume {name} has moved to {node}: run `volume move {name} {}` first", Word(before)
+                "its volume {name} has moved to {node}: run `volume move {name} {}` first",
+                Word(before)
             )
         })
     });

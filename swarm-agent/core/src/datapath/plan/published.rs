@@ -2,7 +2,7 @@
 //!
 //! A range has tens of thousands of ports, so whatever its ports share is worked out once for all.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
 use ipnet::IpNet;
@@ -10,7 +10,7 @@ use swarm_abi::{
     Addr,
     allow_list::{AllowedKey, AllowedValue},
     maps::{
-        DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE, INGRESS_VNI, InterfaceKey,
+        DSR, ENDPOINT_RESTRICTED, EndpointKey, FIREWALLED, HOST_MODE, INGRESS_VNI, InterfaceKey,
         InterfaceValue, LOCAL_VNI, MASQUERADED, PublishedValue, WAKES,
     },
 };
@@ -19,7 +19,8 @@ use swarm_model::{
     hash,
     id::ServiceId,
     labels::traffic::{Rules, intersection},
-    types::{Labels, PortConfig, PublishMode, Task},
+    netfilter::Publication,
+    types::{Labels, PortConfig, Protocol, PublishMode, Task},
 };
 
 use crate::datapath::{
@@ -37,8 +38,12 @@ use crate::datapath::{
 pub(super) type Meshed = BTreeMap<u32, bool>;
 
 /// Plans the published ports and their allow-lists. A port of the mesh has one backend so far, or
-/// none if it takes no new connections.
-pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps) -> Meshed {
+/// none if it takes no new connections. Also returns the warning of [`Planner::apply_firewall`].
+pub(super) fn published(
+    view: &View<'_>,
+    tables: &Tables<'_>,
+    maps: &mut DesiredMaps,
+) -> (Meshed, Option<String>) {
     let mut planner = Planner {
         view,
         tables,
@@ -65,10 +70,11 @@ pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut Desired
     }
     let allow_list = |own: Option<&[IpNet]>| list_number(view, &mut planner.lists, own);
     standalone_plan::plan_ports(view, tables, allow_list, planner.maps);
+    let warning = planner.apply_firewall();
     planner.allow_lists();
     let meshed = planner.meshed;
     mark_interfaces(view, tables, maps);
-    meshed
+    (meshed, warning)
 }
 
 struct Planner<'a, 'v> {
@@ -187,6 +193,37 @@ impl Planner<'_, '_> {
         list_number(self.view, &mut self.lists, of_service)
     }
 
+    /// Gives the ports without an allow-list the one that the host's firewall amounts to. Returns a
+    /// warning about the first port whose list may lack clients.
+    fn apply_firewall(&mut self) -> Option<String> {
+        let everywhere = self.maps.published.iter_mut();
+        let everywhere = everywhere.map(|(key, value)| (key.proto, key.port_be, value));
+        let at_addresses = self.maps.address_ports.iter_mut();
+        let at_addresses = at_addresses.filter(|(key, _)| !is_own_alias(key.addr));
+        let at_addresses = at_addresses.map(|(key, value)| (key.proto, key.port_be, value));
+
+        let mut warning = None;
+        for (proto, port_be, value) in everywhere.chain(at_addresses) {
+            if value.allow_list != 0 || value.service == 0 {
+                continue;
+            }
+            let port = publication(proto, port_be, value);
+            let Some(found) = self.view.facts.network.firewall.closure(port) else {
+                continue;
+            };
+            value.allow_list = list_number(self.view, &mut self.lists, Some(&found.admitted));
+            value.flags |= FIREWALLED;
+
+            if let (None, Some(lost)) = (&warning, found.lost_rule) {
+                warning = Some(format!(
+                    "the host's firewall closes published port {}/{} ({}), also for the clients that it admits by more than their address ({lost}): give the port an allow-list",
+                    port.port, port.protocol, found.rule
+                ));
+            }
+        }
+        warning
+    }
+
     /// Writes the lists that ports refer to. A list's number is a hash of its content, so a port
     /// changes from one complete list to another by a single update.
     fn allow_lists(&mut self) {
@@ -209,6 +246,26 @@ impl Planner<'_, '_> {
                 self.maps.allowed.insert(key, AllowedValue::default());
             }
         }
+    }
+}
+
+/// Whether only this host's processes send to an address.
+fn is_own_alias(address: Addr) -> bool {
+    address == Addr::from(Ipv4Addr::from(swarm_abi::config::PORTS_GATEWAY))
+}
+
+/// A port as netfilter would see it under dockerd.
+const fn publication(proto: u8, port_be: u16, value: &PublishedValue) -> Publication {
+    let is_tcp = proto == swarm_abi::hdr::ipproto::TCP;
+    let is_meshed = value.flags & HOST_MODE == 0;
+    Publication {
+        protocol: if is_tcp { Protocol::Tcp } else { Protocol::Udp },
+        port: u16::from_be(port_be),
+        translated_port: u16::from_be(if is_meshed {
+            port_be
+        } else {
+            value.target_port_be
+        }),
     }
 }
 

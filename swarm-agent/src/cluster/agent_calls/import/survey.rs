@@ -6,13 +6,14 @@ use anyhow::{Context as _, ensure};
 use nix::sys::statvfs::statvfs;
 use serde_json::Value;
 use swarm_agent_executor::{Error as ExecutorError, copier::allocated_bytes};
+use swarm_agent_net::Netlink;
 use swarm_model::{
     agent_call::{Survey, SurveyedImage, SurveyedVolume},
     import::{Side, Verdict, is_anonymous},
 };
 
 use super::{Importer, dockerd::text, volumes::Names};
-use crate::{cluster::agent_calls::images, config::Options};
+use crate::{cluster::agent_calls::images, config::Options, host::firewall};
 
 impl Importer {
     pub(super) async fn survey(
@@ -37,8 +38,12 @@ impl Importer {
             docker_free_bytes: free_bytes(&Path::new(&docker_root).join("volumes"))?,
             docker_root,
             containers: self.dockerd.containers().await?,
+            firewall: firewall::dump().await?,
+            topology: firewall::topology(&Netlink::open()?).await?,
             ..Survey::default()
         };
+        survey.firewall.nftables.clear(); // DOCKER-USER is a chain of iptables
+
         let all = self.dockerd.all_containers().await?.into_iter();
         let is_running = |name: &str| survey.containers.iter().any(|it| it.name == name);
         let stopped = all.filter(|(it, _)| !it.volumes.is_empty() && !is_running(&it.name));

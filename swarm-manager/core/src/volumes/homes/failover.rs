@@ -92,7 +92,12 @@ fn uniting_move(draft: &Draft<'_>, task: &Task, other: &NodeId) -> Option<String
         hostname(draft, other),
     );
     let is_possible = draft.node(other)?.accepts_tasks();
-    is_possible.then(|| format!(": `volume move {name} {}` brings its volumes together", Word(&host)))
+    is_possible.then(|| {
+        format!(
+            ": `volume move {name} {}` brings its volumes together",
+            Word(&host)
+        )
+    })
 }
 
 /// Records the copy of a writer away from the home, unless that is another instance's. The writers

@@ -185,3 +185,29 @@ fn a_prepared_replacement_gets_a_host_mode_port_only_when_the_old_task_has_ended
         assert!(leads_to(&facts, 99));
     }
 }
+
+#[test]
+fn the_hosts_firewall_restricts_the_port_that_it_names_unless_that_has_a_list() {
+    let mut here = facts();
+    here.network.firewall = crate::host_firewall::Firewall::new(&swarm_model::netfilter::Dump {
+        iptables:
+            "*raw\n:PREROUTING ACCEPT\n-A PREROUTING ! -s 192.0.2.0/24 -p tcp --dport 8080 -j DROP"
+                .into(),
+        ..Default::default()
+    });
+    for (labels, expected, flag) in [
+        (&[][..], "192.0.2.0/24", swarm_abi::maps::FIREWALLED),
+        (&[("swarm.traffic.allow.8080", "0.0.0.0/0")], "0.0.0.0/0", 0),
+    ] {
+        let maps = plan(&labelled(labels), &here);
+        let keys = maps.allowed.keys();
+        let closed = maps.published[&port(8080)];
+        let sources: Vec<String> = keys
+            .filter(|key| key.client.list == closed.allow_list)
+            .map(|key| alloc::format!("{}/{}", key.client.addr, key.subnet_prefix_len()))
+            .collect();
+        assert_eq!(sources, [expected]);
+        assert_eq!(closed.flags & swarm_abi::maps::FIREWALLED, flag);
+        assert_eq!(maps.published[&port(32_767)].allow_list, 0);
+    }
+}

@@ -98,7 +98,11 @@ impl<'a> Suggestions<'a> {
             let mut rules: BTreeSet<&str> = rules.iter().map(String::as_str).collect();
             rules.extend(earlier.filter(|rule| *rule != "none"));
             let label = format!("{label}={}", Vec::from_iter(rules).join(","));
-            Advice::new("swarm-manager service update --label-add {} {}", [&label, name]).to_string()
+            Advice::new(
+                "swarm-manager service update --label-add {} {}",
+                [&label, name],
+            )
+            .to_string()
         })
     }
 

@@ -232,8 +232,9 @@ fn of_awaited(backups: &Backups, volume: &Volume) -> Problem {
         .filter(|it| it.names().contains(&&volume.name));
     match own.next_back().filter(|it| !it.error.is_empty()) {
         Some(failed) => private(problem, &failed.error),
-        None if volume.snapshot().is_none() => (problem.because("it is not in the backup"))
-            .then(Advice::new("swarm-manager volume adopt --empty {} NODE", [name])),
+        None if volume.snapshot().is_none() => (problem.because("it is not in the backup")).then(
+            Advice::new("swarm-manager volume adopt --empty {} NODE", [name]),
+        ),
         None => problem.because(format!("it {}", lack(volume))),
     }
 }

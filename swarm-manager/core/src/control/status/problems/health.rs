@@ -36,7 +36,9 @@ fn reported_sickness(node: &Node, found: &HostFindings) -> Option<Problem> {
     );
     let on_node = |template| Advice::new(template, [name(node)]);
     let mut problem = if let Some(cause) = unwritable(found) {
-        problem.because(cause).then(on_node("journalctl -k -n 50   # on {}"))
+        problem
+            .because(cause)
+            .then(on_node("journalctl -k -n 50   # on {}"))
     } else if let Some(disk) = found.disks.iter().find(|it| it.is_exhausted) {
         with_full_disk(problem, disk).then(on_node("swarm-manager system df --verbose   # on {}"))
     } else if !found.containerd_error.is_empty() {
@@ -58,8 +60,10 @@ fn reported_sickness(node: &Node, found: &HostFindings) -> Option<Problem> {
 fn failed_starts(store: &Store, node: &Node) -> Option<Problem> {
     let id = Some(&node.status.failed_start).filter(|it| !it.is_empty())?;
     let summary = "the node is sick: tasks fail to start on it, and start on other nodes";
-    let problem = Problem::new(ProblemKind::NodeSick, subject(node), summary)
-        .then(Advice::new("swarm-manager node ps --no-trunc {}", [node_argument(store, node)]));
+    let problem = Problem::new(ProblemKind::NodeSick, subject(node), summary).then(Advice::new(
+        "swarm-manager node ps --no-trunc {}",
+        [node_argument(store, node)],
+    ));
     Some(match store.task(id) {
         Some(task) => with_error_of(problem, task),
         None => problem,

@@ -44,7 +44,10 @@ fn dead_port(store: &Store, record: &AddressHolder) -> Option<Problem> {
     let cause = format!(
         "{host} does not reply to {backup} in its subnet, so the switch port of one of them forwards nothing"
     );
-    let remedy = Advice::new("ping ROUTER   # of that subnet, on {} and on {}", [&host, &backup]);
+    let remedy = Advice::new(
+        "ping ROUTER   # of that subnet, on {} and on {}",
+        [&host, &backup],
+    );
     Some(
         about(record, &format!("is also on {backup}"))
             .because(cause)

@@ -62,7 +62,10 @@ pub(super) fn problem(store: &Store, service: &Service, now: Timestamp) -> Optio
                 .because(format!(
                     "each stays with its volume, and they fail together with {home}"
                 ))
-                .then(Advice::new("swarm-manager volume move {} {}", [&volume.name, node]));
+                .then(Advice::new(
+                    "swarm-manager volume move {} {}",
+                    [&volume.name, node],
+                ));
             Some(problem)
         })
 }

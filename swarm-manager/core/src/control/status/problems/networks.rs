@@ -1,6 +1,6 @@
 //! The problems of networks.
 
-use alloc::{format, string::String};
+use alloc::format;
 
 use swarm_model::{
     host_routes,
@@ -46,9 +46,9 @@ mod tests {
         let mut spec = NetworkSpec::default();
         spec.annotations.name = "back".into();
         let command = |spec: &NetworkSpec| {
- let remedy = remedy(spec).to_string();
- remedy.split("   #").take(1).collect::<String>()
-};
+            let remedy = remedy(spec).to_string();
+            remedy.split("   #").take(1).collect::<String>()
+        };
         assert_eq!(command(&spec), "swarm-manager network inspect back");
         spec.annotations
             .labels

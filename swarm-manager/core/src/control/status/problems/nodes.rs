@@ -9,7 +9,7 @@ use alloc::{
 
 use swarm_model::{
     floor,
-    requests::{Advice, Problem, ProblemKind, node_argument, port_conflicts::name},
+    requests::{Advice, Problem, ProblemKind, port_conflicts::name},
     store::Store,
     time::Timestamp,
     types::{
@@ -90,7 +90,7 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
             let problem = away("its release is too old, so it is refused").severe();
             let remedy = Advice::new(
                 "swarm-manager node ps {}   # these stay as they are until its upgrade",
-                [node_argument(store, node)]
+                [problem.argument()],
             );
             Vec::from([problem.then(remedy)])
         }
@@ -133,7 +133,7 @@ fn flow_table(node: &Node, causes: &[Condition]) -> Problem {
     let found = Problem::new(ProblemKind::MapFull, subject(node), summary);
     let remedy = Advice::new(
         "systemctl restart swarm-agent   # on {}, with a higher SWARM_CONNTRACK_MAX in /etc/default/swarm-agent",
-        [&found.name]
+        [&found.name],
     );
     Problem {
         is_error,

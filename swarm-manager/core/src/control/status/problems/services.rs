@@ -273,7 +273,10 @@ impl Review<'_> {
         (!self.store.nodes().any(fits)).then(|| {
             self.problem(ProblemKind::MissingReplicas, "it runs on no node")
                 .because("no node meets its constraints")
-                .then(Advice::new("swarm-manager service inspect --pretty {}", [name]))
+                .then(Advice::new(
+                    "swarm-manager service inspect --pretty {}",
+                    [name],
+                ))
         })
     }
 

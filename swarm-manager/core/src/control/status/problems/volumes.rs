@@ -1,6 +1,6 @@
 //! The problems of a volume with a home.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{format, vec::Vec};
 
 use swarm_model::{
     labels::volume::standby,
@@ -63,7 +63,7 @@ fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem>
     if record.looks_wiped && record.obstacle.is_empty() {
         let remedy = Advice::new(
             "swarm-manager volume sync --force {}   # if that is intended",
-            [&volume.name]
+            [&volume.name],
         );
         Some(old.because(&record.error).then(remedy))
     } else if !record.message().is_empty() {
@@ -85,7 +85,7 @@ fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem>
             .find_map(image_volume)?;
         let remedy = Advice::new(
             "swarm-manager service update --mount-add src=NAME,dst=PATH {}",
-            [&record.service]
+            [&record.service],
         );
         Some(
             new("its standby copy lacks data")
@@ -124,7 +124,10 @@ fn of_home(store: &Store, volume: &Volume) -> Option<Problem> {
         return match store.node(&volume.node).filter(|_| has_no_choice) {
             Some(home) => {
                 let home = node_argument(store, home);
-                Some(problem.then(Advice::new("swarm-manager volume adopt {} {}", [name, home])))
+                Some(problem.then(Advice::new(
+                    "swarm-manager volume adopt {} {}",
+                    [name, home],
+                )))
             }
             None => Some(problem),
         };
@@ -156,7 +159,7 @@ fn of_deletion(store: &Store, volume: &Volume) -> Option<Problem> {
     let cause = format!("{} runs with the deleted directory", task.name());
     let remedy = Advice::new(
         "swarm-manager service update --force {}   # begins without the data",
-        [&task.service_annotations.name]
+        [&task.service_annotations.name],
     );
     let problem = Problem::new(ProblemKind::Volume, ["volume", name, name], summary);
     Some(problem.because(cause).then(remedy).severe())
@@ -173,7 +176,8 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<Advice> {
     // An old disk image may still be newer than the last snapshot.
     if volume.snapshot().is_some() && settings(store).is_some() && !volume.is_outdated {
         return Some(Advice::new(
-            "swarm-manager volume restore --force {}   # if the data on {} is gone", [name, lost]
+            "swarm-manager volume restore --force {}   # if the data on {} is gone",
+            [name, lost],
         ));
     }
 
@@ -204,14 +208,16 @@ fn end_of_wait(store: &Store, volume: &Volume) -> Option<Advice> {
     if let Some(holder) = holders.find(fits) {
         let holder = node_argument(store, holder);
         return Some(Advice::new(
-            "swarm-manager volume adopt {} {}   # if the data on {} is gone", [name, holder, lost]
+            "swarm-manager volume adopt {} {}   # if the data on {} is gone",
+            [name, holder, lost],
         ));
     }
 
     let mut nodes = store.node(&volume.node).into_iter().chain(store.nodes());
     let node = node_argument(store, nodes.find(fits)?);
     Some(Advice::new(
-        "swarm-manager volume adopt --empty {} {}   # if the data on {} is gone", [name, node, lost]
+        "swarm-manager volume adopt --empty {} {}   # if the data on {} is gone",
+        [name, node, lost],
     ))
 }
 
@@ -225,6 +231,7 @@ pub(super) fn with_end_of_writer(store: &Store, problem: Problem) -> Problem {
 
     let node = node_argument(store, node);
     problem.then(Advice::new(
-        "swarm-manager node update --availability drain {}   # if that task has ended", [node]
+        "swarm-manager node update --availability drain {}   # if that task has ended",
+        [node],
     ))
 }
