@@ -216,7 +216,13 @@ impl Encryption {
         let live = situation.handshakes.iter().map(|(_, node)| node.clone());
         self.live_peers.send_replace(live.collect());
         let silent = (self.monitor).silent_peers(&situation, self.started.elapsed());
-        (self.plane.findings()).update(|found| found.silent_tunnels = silent);
+        let stalled = situation
+            .stalled_epoch()
+            .and_then(|epoch| self.tunnels.get(&epoch));
+        self.plane.findings().update(|found| {
+            found.silent_tunnels = silent;
+            found.stalled_tunnel_port = stalled.map(|device| device.port);
+        });
         Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
     }
 

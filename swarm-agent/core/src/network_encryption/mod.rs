@@ -8,7 +8,7 @@
 //! ```text
 //!   this node's key is old, or another node has one of a later epoch ─► an interface for that epoch, beside the present one
 //!   a node has a handshake in the later one                           ─► packets to this node take the later interface
-//!   no node needs the earlier epoch any more, or after an hour        ─► the earlier interface is removed
+//!   no node needs the earlier epoch any more                          ─► the earlier interface is removed
 //! ```
 //!
 //! So no packet reaches a node that lacks its key, and no manager has to lead the change. The next
@@ -32,8 +32,8 @@ use swarm_model::{
 const LINGER: Duration = Duration::from_secs(10);
 /// How long after a new key the peers' handshakes are polled frequently.
 const FAST_POLL_PERIOD: Duration = Duration::from_mins(1);
-/// How long peers without a handshake are waited for.
-const PEER_TIMEOUT: Duration = Duration::from_hours(1);
+/// A rotation that takes longer is stalled. It is reported, and an operator can force its end.
+const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 /// Epochs further ahead of the others are ignored, or a single node could end the counting.
 const MAX_EPOCH_LEAD: u64 = 10_000;
 
@@ -189,9 +189,18 @@ impl RotationState {
                 && !later.into_iter().any(|epoch| has_handshake(*epoch, node))
         };
         let is_used = || self.needs.others.iter().any(|other| stays(&other.node));
-        !self.peer_epochs().contains(&earlier)
-            || age >= PEER_TIMEOUT
+        // The epoch after the next one has the earlier one's port, and so replaces a tunnel that works.
+        let peer_epochs = self.peer_epochs();
+        let is_forced = self.is_requested || peer_epochs.last() > self.own.keys().next_back();
+        !peer_epochs.contains(&earlier)
+            || (age >= STALL_TIMEOUT && is_forced)
             || (age >= LINGER && !is_used())
+    }
+
+    /// The epoch in which some peers complete no handshake, while they do in the one before.
+    pub fn stalled_epoch(&self) -> Option<u64> {
+        let (newest, age) = self.own.last_key_value()?;
+        (self.own.len() > 1 && *age >= STALL_TIMEOUT).then_some(*newest)
     }
 
     /// The epoch that the node uses with each peer that has a key: the latest one with a completed

@@ -97,7 +97,17 @@ fn a_key_is_removed_when_no_node_needs_it_any_more() {
     );
     let handshakes = situation(&[(8, DAY), (9, 60)], &[&[8, 9], &[]], &[(9, 'b')]);
     let in_flight = situation(&[(8, DAY), (9, 5)], &[&[8, 9]], &[(9, 'b')]);
-    let never = situation(&[(8, DAY), (9, 3600)], &[&[8]], &[(8, 'b')]);
+    let stalled = || situation(&[(8, DAY), (9, DAY)], &[&[8, 9]], &[(8, 'b')]);
+    let forced = RotationState {
+        is_requested: true,
+        ..stalled()
+    };
+    let followed = situation(&[(8, DAY), (9, DAY)], &[&[8, 9], &[9, 10]], &[(8, 'b')]);
+    let gone = situation(&[(8, DAY), (9, 60)], &[&[8]], &[]);
+    assert_eq!(
+        (stalled().stalled_epoch(), waiting.stalled_epoch()),
+        (Some(9), None)
+    );
     decides([
         ("no encrypted network", unneeded, Some(Step::Remove(8))),
         ("one change was missed", missed, Some(Step::Remove(8))),
@@ -105,7 +115,10 @@ fn a_key_is_removed_when_no_node_needs_it_any_more() {
         ("one has no handshake yet", waiting, None),
         ("all have a handshake", handshakes, Some(Step::Remove(8))),
         ("packets are in flight", in_flight, None),
-        ("one never has a handshake", never, Some(Step::Remove(8))),
+        ("only the earlier port is open", stalled(), None),
+        ("an operator ends that", forced, Some(Step::Remove(8))),
+        ("on another node", followed, Some(Step::Remove(8))),
+        ("a dead node holds nothing up", gone, Some(Step::Remove(8))),
     ]);
 }
 

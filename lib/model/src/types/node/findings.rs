@@ -31,6 +31,9 @@ pub struct HostFindings {
     pub clock_skew_secs: i64,
     /// The peers whose WireGuard tunnel completes no handshake.
     pub silent_tunnels: Vec<NodeId>,
+    /// The UDP port of the next WireGuard keys, if some peers are reached only with the earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stalled_tunnel_port: Option<u16>,
     /// The host's name servers that reply neither to tasks nor to probes.
     pub dead_name_servers: Vec<core::net::IpAddr>,
     /// The node's part in each ingress address.

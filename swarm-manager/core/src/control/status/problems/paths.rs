@@ -98,6 +98,7 @@ impl<'a> Paths<'a> {
             });
         }
         all.extend(self.tunnels.iter().map(|pair| self.of_tunnel(*pair)));
+        all.extend(self.nodes.values().filter_map(|node| of_rotation(node)));
         all
     }
 
@@ -119,6 +120,13 @@ impl<'a> Paths<'a> {
         names.sort();
         names
     }
+}
+
+fn of_rotation(node: &Node) -> Option<Problem> {
+    let port = reported(node)?.stalled_tunnel_port?;
+    let summary = "its WireGuard keys cannot be rotated, and the earlier ones stay in use";
+    let cause = format!("a firewall may block UDP port {port} between the nodes");
+    Some(Problem::new(ProblemKind::Path, subject(node), summary).because(cause))
 }
 
 /// The failures of the last test. Those that background probes find too are left to them after a
