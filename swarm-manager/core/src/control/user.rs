@@ -352,6 +352,35 @@ mod tests {
     }
 
     #[test]
+    fn a_user_has_three_wrong_guesses_at_secrets_between_renewals() {
+        let mut world = World::new(&["n1"]);
+        world.commit(creation(&world, spec("ci"), "first"));
+        let mut key = crate::fixtures::file_spec("key");
+        key.data = b"right".to_vec().into();
+        let (store, now) = (&world.store, world.now);
+        let (id, made) =
+            crate::control::create_file(store, FileKind::Secret, key, now, &mut world.rng).unwrap();
+        world.commit(made);
+
+        let send = |world: &mut World, content: &str| {
+            let sent = (&id, &content.as_bytes().to_vec().into());
+            let (result, counted) = compare_secret(&world.store, "ci", sent, world.now)?;
+            world.commit(counted);
+            result
+        };
+        for _ in 0..MAX_WRONG_SECRETS {
+            send(&mut world, "right").unwrap();
+            let refusal = send(&mut world, "wrong").unwrap_err().message;
+            assert_eq!(refusal, "the role release may not change the secret key");
+        }
+        let refusal = send(&mut world, "right").unwrap_err().message;
+        assert!(refusal.ends_with("`user renew ci`"), "{refusal}");
+
+        world.commit(renew_user(&world.store, "ci", DAY, world.now).unwrap());
+        send(&mut world, "right").unwrap();
+    }
+
+    #[test]
     fn the_root_goes_with_the_last_user_and_never_from_under_a_new_one() {
         let mut world = World::new(&["n1"]);
         for name in ["a", "b"] {

@@ -1,4 +1,4 @@
-//! The way to the usual ports, once dockerd has left its swarm.
+//! Ports in an import: who reaches the published ones, and the way to the swarm's usual ones.
 
 use anyhow::ensure;
 use swarm_testkit::wait;
@@ -71,4 +71,51 @@ fn the_swarm_takes_the_usual_ports_when_docker_has_freed_them() {
     assert_eq!(swarm.nodes().unwrap().matches("Ready").count(), 2);
     assert_eq!(swarm.tasks().unwrap().len(), 2);
     is_connected();
+}
+
+#[test]
+fn a_port_that_docker_user_restricts_is_restricted_after_the_import() {
+    let both = Both::up(&[OLD]);
+    let (lab, host) = (&both.swarm.lab, both.host(1));
+    for (name, port) in [("office", 5432), ("public", 8080)] {
+        let flags =
+            format!("--name {name} --stop-grace-period 0s -p mode=host,published={port},target=80");
+        both.docker(
+            1,
+            &format!("service create --detach {flags} {}", lab.web_image()),
+        );
+    }
+    both.until_docker_runs(&["office=1/1", "public=1/1"]);
+    let insert = |matches: &str| {
+        let rule = format!("-I DOCKER-USER -p tcp -m conntrack {matches} -j DROP");
+        host.exec("iptables", &rule.split(' ').collect::<Vec<_>>())
+            .unwrap();
+    };
+    insert("--ctorigdstport 5432 --ctdir ORIGINAL ! -s 192.0.2.0/24");
+    insert("--ctorigdstport 8080 -s 192.0.2.9");
+
+    assert_says(
+        &both.refused("--all"),
+        &["service public: its port 8080/tcp would lose rules of DOCKER-USER"],
+    );
+    both.docker(
+        1,
+        "service update --detach --label-add swarm.traffic.allow=0.0.0.0/0,::/0 public",
+    );
+    assert_says(
+        &both.ours("import docker --dry-run"),
+        &["swarm.traffic.allow.5432/tcp=192.0.2.0/24"],
+    );
+    both.ours("import docker --all");
+
+    until_page(&lab.client(), (host.ip(), 8080)).unwrap();
+    until_page(host.netns(), (host.ip(), 5432)).unwrap();
+    let office = std::net::SocketAddr::from((host.ip(), 5432));
+    let connect = || {
+        Ok(std::net::TcpStream::connect_timeout(
+            &office,
+            std::time::Duration::from_secs(1),
+        )?)
+    };
+    lab.client().run(connect).unwrap_err();
 }

@@ -1,6 +1,7 @@
 //! The data path with real traffic: overlay, published ports, egress, and the hosts' own networks.
 
 pub(crate) mod bans;
+mod closed_ports;
 pub(crate) mod egress;
 pub(crate) mod encryption;
 pub(crate) mod failover;

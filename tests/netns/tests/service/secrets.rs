@@ -103,3 +103,37 @@ fn a_secret_is_only_where_its_tasks_are_and_outlives_agents_and_managers() {
     .unwrap();
     manager.swarm(&["secret", "rm", "key"]).unwrap();
 }
+
+#[test]
+fn neither_a_health_check_nor_a_mistyped_command_stores_a_secret() {
+    let swarm = Swarm::up(1).unwrap();
+    let manager = swarm.manager();
+    let create = ["secret", "create", "key", "-"];
+    swarm_tests_netns::run_with_stdin(manager.swarm_command(), &create, SECRET).unwrap();
+    swarm.start("web", 1, "").unwrap();
+    refusal(
+        manager,
+        &[
+            "service",
+            "exec",
+            "web",
+            &format!("PASSWORD={SECRET}"),
+            "mysql",
+        ],
+    );
+
+    let check = "--health-cmd=echo bad URL: $URL; exit 1";
+    let variable = r#"--env=URL=db://app:{{secret "key"}}@db"#;
+    let flags =
+        "service create --detach --name=sick --secret=key --health-interval=1s --health-retries=1";
+    let image = swarm.lab.web_image();
+    let words = flags.split(' ').chain([check, variable, &image]);
+    manager.swarm(&Vec::from_iter(words)).unwrap();
+    let tasks = wait::until("the check's output", CONVERGE_TIMEOUT, || {
+        let tasks = swarm.run("service ps --no-trunc sick")?;
+        anyhow::ensure!(tasks.contains("bad URL: db://app:"), "{tasks}");
+        Ok(tasks)
+    });
+    assert!(!tasks.unwrap().contains(SECRET));
+    assert!(!is_written(manager.state_dir().parent().unwrap(), SECRET));
+}

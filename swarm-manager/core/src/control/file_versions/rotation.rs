@@ -48,7 +48,6 @@ pub(in crate::control) fn rotate(
     now: Timestamp,
     rng: &mut dyn Random,
 ) -> Result<(Rotation, Transaction), ControlError> {
-    let kind = current.kind;
     let is_new = *data != current.spec.data;
     let (file, mut transaction) = if is_new {
         let spec = FileSpec {

@@ -46,7 +46,7 @@ fn dead_port(store: &Store, record: &AddressHolder) -> Option<Problem> {
     );
     let remedy = Advice::new(
         "ping ROUTER   # of that subnet, on {} and on {}",
-        [&host, &backup],
+        [host, backup],
     );
     Some(
         about(record, &format!("is also on {backup}"))
@@ -102,7 +102,7 @@ fn problem(store: &Store, record: &AddressHolder, constraints: &[Constraint]) ->
         let cause = format!("its hook fails: {}", report.hook_error);
         let remedy = Advice::new(
             "journalctl -u swarm-agent -g hook   # on {}; or exclude it with --ingress-constraint",
-            [&host],
+            [host],
         );
         return Some(Problem { cause, ..failed }.then(remedy).severe());
     }
