@@ -205,6 +205,7 @@ fn a_credential_helper_starts_a_lost_hosts_task_whose_token_has_expired() {
     }
     proxy.set(RegistryFault::OnlyToken(TOKENS[1]));
     site.swarm.lab.host_mut(2).cut_power().unwrap();
+    site.swarm.lab.set_connected(2, false).unwrap();
     site.diagnose(
         1,
         "missing-replicas",
@@ -213,6 +214,7 @@ fn a_credential_helper_starts_a_lost_hosts_task_whose_token_has_expired() {
 
     write_script(&of_node, "docker-credential-lab", HELPER).unwrap();
     until_page(&site.swarm.lab.client(), (site.swarm.manager().ip(), 8081)).unwrap();
+    site.swarm.lab.set_connected(2, true).unwrap();
     let lost = site.swarm.lab.host_mut(2);
     lost.containerd().unwrap().spawn().unwrap();
     lost.spawn_agent().unwrap();
