@@ -19,7 +19,8 @@ struct Guide<'s> {
     hosts: [usize; 3],
 }
 
-/// A line without its numbers and its spacing.
+/// A line without its numbers and its spacing. Parentheses go too: they are lost with an ID in them
+/// that begins with a digit.
 pub(crate) fn shape(line: &str) -> String {
     let is_number = |word: &&str| word.trim_start_matches('(').starts_with(char::is_numeric);
     let words = line.split_whitespace().filter(|it| !is_number(it));
@@ -27,6 +28,7 @@ pub(crate) fn shape(line: &str) -> String {
         .collect::<String>()
         .replace("host", "node")
         .replace(char::is_numeric, "")
+        .replace(['(', ')'], "")
 }
 
 impl<'s> Guide<'s> {
