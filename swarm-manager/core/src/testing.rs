@@ -118,7 +118,10 @@ impl Cluster {
     pub(crate) fn register_through(&mut self, name: &str, relay: Option<&str>) {
         let description = node(name).description.unwrap();
         let (id, session) = (id::<NodeId>(name), SessionId(name.to_string()));
-        let addr = Some(core::net::IpAddr::from([192, 0, 2, name.as_bytes()[1]]));
+        // Each node needs an address of its own, outside the pools of overlay networks.
+        let [second, third, last, ..] =
+            swarm_model::hash::of_bytes(&[name.as_bytes()]).to_be_bytes();
+        let addr = Some(core::net::IpAddr::from([100, second, third, last]));
         self.silent.retain(|silent| *silent != id);
         let report = Report::Registered {
             session,

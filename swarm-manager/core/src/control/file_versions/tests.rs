@@ -331,7 +331,9 @@ fn a_rotation_is_made_for_all_services_or_for_none() {
 #[test]
 fn a_version_goes_after_its_retention_once_no_spec_or_task_needs_it() {
     let mut cluster = swarm();
-    let web = user(&mut cluster, "web", |_| {});
+    let web = user(&mut cluster, "web", |spec| {
+        spec.annotations.labels = [(STACK_LABEL.into(), "st".into())].into();
+    });
     // No agent reports, so the tasks with the first version do not stop.
     for data in ["two", "three", "four"] {
         let file = deploy(&mut cluster, &of_stack("st", data)).unwrap();

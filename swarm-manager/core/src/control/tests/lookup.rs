@@ -103,7 +103,7 @@ fn after_a_restore_a_shared_name_means_the_new_node_except_for_its_removal() {
     };
     assert_eq!(found(&cluster, "n1"), [id("n1"), id("n1")]);
     assert_eq!(found(&cluster, "n3"), [id("n3"), id("n3")]);
-    assert!(advice(&cluster).contains("`node rm n1`"));
+    assert!(advice(&cluster).contains("# on n1;"));
 
     cluster.edit_node("n3", |node| {
         node.description.as_mut().unwrap().hostname = "n1".into();
@@ -111,5 +111,5 @@ fn after_a_restore_a_shared_name_means_the_new_node_except_for_its_removal() {
     let replaced: NodeId = id("n1");
     assert_eq!(found(&cluster, "n1"), [id("n3"), id("n1")]);
     assert_eq!(found(&cluster, replaced.as_str()), [id("n1"), id("n1")]);
-    assert!(advice(&cluster).contains(&alloc::format!("`node rm {replaced}`")));
+    assert!(advice(&cluster).contains(&alloc::format!("# on {replaced};")));
 }

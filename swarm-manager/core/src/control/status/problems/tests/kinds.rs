@@ -358,7 +358,7 @@ const OF_NODES: &[Row] = &[
     (Path, "n1: its encrypted networks do not reach n2: WireGuard",
         |it| it.reported(1).silent_tunnels = vec![id("n1"), id("gone")],
         |it| it.reported(1).silent_tunnels = vec![id("gone")]),
-    (Path, "n1: its WireGuard keys cannot be rotated",
+    (Path, "n2: its WireGuard keys cannot be rotated",
         |it| it.reported(1).stalled_tunnel_port = Some(4790),
         |it| it.reported(1).stalled_tunnel_port = None),
     (Path, "the last network test has failed with port-blocked",
