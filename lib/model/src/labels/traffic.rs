@@ -286,7 +286,8 @@ pub(super) fn allow_lists(all: &Labels) -> Labels {
     lists
 }
 
-pub(super) fn is_allow_list(label: &str) -> bool {
+/// Whether a label restricts one published port, or all.
+pub fn is_allow_list(label: &str) -> bool {
     label.starts_with(PREFIX) && label.split('.').nth(2) == Some(ALLOW)
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct Record {
 impl Record {
     /// Parks Docker's service.
     pub(crate) fn park(&self, spec: &mut Value) {
-        park(spec, &json!(self).to_string());
+        take_ports_and_tasks(spec, &json!(self).to_string());
     }
 
     /// Makes a specification of Docker's service what it was before.
@@ -49,7 +49,15 @@ impl Record {
     }
 }
 
+/// Parks our service. It loses its allow-lists with its ports, which they may not name any more.
 pub(crate) fn park(spec: &mut Value, label: &str) {
+    take_ports_and_tasks(spec, label);
+    if let Some(labels) = spec["Labels"].as_object_mut() {
+        labels.retain(|name, _| !swarm_model::labels::traffic::is_allow_list(name));
+    }
+}
+
+fn take_ports_and_tasks(spec: &mut Value, label: &str) {
     spec["Labels"][LABEL] = label.into();
     if let Some(endpoint) = spec.get_mut("EndpointSpec").and_then(Value::as_object_mut) {
         endpoint.remove("Ports");

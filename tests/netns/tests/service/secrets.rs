@@ -131,7 +131,7 @@ fn neither_a_health_check_nor_a_mistyped_command_stores_a_secret() {
     manager.swarm(&Vec::from_iter(words)).unwrap();
     let tasks = wait::until("the check's output", CONVERGE_TIMEOUT, || {
         let tasks = swarm.run("service ps --no-trunc sick")?;
-        anyhow::ensure!(tasks.contains("bad URL: db://app:"), "{tasks}");
+        anyhow::ensure!(tasks.contains("bad URL: db://[redacted]@db"), "{tasks}");
         Ok(tasks)
     });
     assert!(!tasks.unwrap().contains(SECRET));
