@@ -21,6 +21,19 @@ api() { curl -sS --fail-with-body --unix-socket "${DOCKER_HOST#unix://}" -X "$1"
     -H 'Content-Type: application/json' "http://engine$2" ${3:+--data "$3"}; }
 "#;
 
+/// The labels of recorded steps that are refused since 0.7.0, and their facts. The changelog's upgrade
+/// step removes them.
+const REFUSED_LABELS: [&str; 8] = [
+    " -l swarm.cron.enable=true",
+    " -l swarm.start.order=1",
+    " -l swarm.volume.size=1g",
+    " --container-label swarm.cron.schedule=@daily",
+    "\t[].Spec.Labels.swarm.cron.enable:string",
+    "\t[].Spec.Labels.swarm.start.order:string",
+    "\t[].Spec.Labels.swarm.volume.size:string",
+    "\t[].Spec.TaskTemplate.ContainerSpec.Labels.swarm.cron.schedule:string",
+];
+
 type Facts = BTreeSet<String>;
 
 struct Shell {
@@ -161,7 +174,8 @@ fn record(file: &Path) -> anyhow::Result<()> {
 
 /// Returns the steps that fail, or lack a fact.
 fn replay(file: &Path) -> anyhow::Result<Vec<String>> {
-    let text = fs::read_to_string(file)?;
+    let recorded = fs::read_to_string(file)?;
+    let text = (REFUSED_LABELS.iter()).fold(recorded, |text, label| text.replace(label, ""));
     let shell = Shell::start()?;
 
     let broken = text.lines().filter_map(|line| {
