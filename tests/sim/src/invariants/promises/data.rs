@@ -40,8 +40,8 @@ pub(crate) struct Ledger {
     owed: BTreeMap<String, Writes>,
     /// The writes that were owed at the promotions of standby copies. They stay on some disk for good.
     set_aside: Vec<(String, Writes)>,
-    /// The node that the last adoption of a volume has chosen, until a task writes there.
-    chosen: BTreeMap<String, NodeId>,
+    /// The node whose copy the last adoption has kept, until a task writes there. A restore keeps none.
+    chosen: BTreeMap<String, Option<NodeId>>,
     /// The tasks whose copies an adoption has given up.
     forfeited: BTreeSet<TaskId>,
     /// The tasks whose start has been checked, with each volume.
@@ -112,7 +112,9 @@ impl Ledger {
                 }
                 let owed = self.owed.remove_entry(&new.name);
                 self.set_aside.extend(owed.filter(|_| is_promotion));
-                self.chosen.insert(new.name.clone(), new.node.clone());
+                // A restore replaces the copy on its own node too.
+                let kept = (new.restored_at == old.restored_at).then(|| new.node.clone());
+                self.chosen.insert(new.name.clone(), kept);
                 self.forfeited.extend(displaced(store, old, new));
             }
         }
@@ -209,7 +211,9 @@ impl Ledger {
 
         // The managers may have forgotten the task of a container that still writes.
         for (name, chosen) in std::mem::take(&mut self.chosen) {
-            let others = disks.iter().filter(|(node, _)| ***node != chosen);
+            let others = disks
+                .iter()
+                .filter(|(node, _)| Some(**node) != chosen.as_ref());
             let mounts = others.flat_map(|(_, disk)| &disk.mounts);
             let mounts = mounts.filter(|mount| mount.volume == name);
             self.forfeited.extend(mounts.map(|it| it.task.clone()));

@@ -7,6 +7,7 @@ use swarm_model::{
     agent_call::{ReplyItem, VolumeCopy},
     requests::{BackupChange, VolumeChange, find_node},
     types::{Availability, RestoreOrder, VolumeData},
+    volumes::mounted,
 };
 
 use super::super::operator::{count, insist, poll, send};
@@ -115,9 +116,14 @@ fn copies_on(host: &Host, name: &str) -> Vec<ReplyItem> {
 }
 
 /// Adopts the largest copy of each volume whose tasks ask for a choice, as after a restore of the swarm.
+/// Also unites the volumes of a task that a choice has parted.
 pub(super) async fn choose_copies(cluster: &Arc<Cluster>) -> Result<(), String> {
     loop {
         sleep(CHOICE_PAUSE).await;
+        if let Some(request) = uniting_move(cluster) {
+            send(cluster, request).await;
+        }
+
         let Some(name) = undecided_volume(cluster) else {
             continue;
         };
@@ -143,6 +149,27 @@ pub(super) async fn choose_copies(cluster: &Arc<Cluster>) -> Result<(), String> 
         };
         send(cluster, Request::ChangeVolume { name, change }).await;
     }
+}
+
+/// The move that a waiting task advises: of one of its volumes, to the node of another.
+fn uniting_move(cluster: &Cluster) -> Option<Request> {
+    let store = &lock(&cluster.history.inner).store;
+    let mut waiting = store.tasks().filter(|task| task.is_wanted());
+    let task = waiting.find(|task| {
+        task.status
+            .err
+            .contains("`volume move` brings them together")
+    })?;
+
+    let mut volumes = mounted(task)
+        .into_iter()
+        .filter_map(|mount| store.volume(&mount.name));
+    let first = volumes.next()?;
+    let other = volumes.find(|volume| volume.node != first.node)?;
+    Some(Request::ChangeVolume {
+        name: other.name.clone(),
+        change: VolumeChange::Move(first.node.to_string()),
+    })
 }
 
 fn undecided_volume(cluster: &Cluster) -> Option<String> {
