@@ -580,9 +580,15 @@ pub struct Writer<'w> {
 
 /// Whether the container of `own` must not start while that of `other` runs. The orchestrators' own
 /// wait ends after a minute, and the managers may have forgotten a task that still runs.
-pub fn must_wait(volume: &Volume, own: Writer<'_>, other: Writer<'_>) -> bool {
-    let policy = volume.policy();
+///
+/// A node gets no record of a volume until the managers know of its copy there.
+pub fn must_wait(volume: Option<&Volume>, own: Writer<'_>, other: Writer<'_>) -> bool {
     let is_same_slot = (own.service, own.slot) == (other.service, other.slot);
+    let Some(volume) = volume else {
+        return is_same_slot && !other.is_wanted;
+    };
+
+    let policy = volume.policy();
     let user = volume.user(own.service);
     let Some(user) = user.filter(|it| it.access != VolumeAccess::Unknown) else {
         return is_same_slot && policy.admits_one_writer();

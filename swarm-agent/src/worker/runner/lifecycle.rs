@@ -2,7 +2,7 @@
 //! executor is sure that no process of the container runs any more, because the managers then start
 //! a replacement, which may use the same volume.
 
-use std::{convert::Infallible, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
 use swarm_agent_core::worker::{Outcome, uses_host_network};
 use swarm_agent_executor::{Error as ExecutorError, Exit, Status};
@@ -97,15 +97,18 @@ impl Runner {
 
     /// Waits while another writer runs with one of the `written` volumes, or any task with one of
     /// this one's exclusive devices.
-    async fn try_to_start(&self, written: &[Volume]) -> Result<Start, ExecutorError> {
+    async fn try_to_start(
+        &self,
+        written: &BTreeMap<String, Option<Volume>>,
+    ) -> Result<Start, ExecutorError> {
         let (id, executor) = (self.container_id()?, &self.host.executor);
         let devices = self.lock_devices().await;
         if written.is_empty() && devices.is_empty() {
             return executor.start(&id).await.map(|pid| Start::Runs { pid });
         }
         let (volumes, mut locks) = (&self.host.volumes, Vec::new());
-        for volume in written {
-            locks.push(volumes.starting.lock(&volume.name).await);
+        for name in written.keys() {
+            locks.push(volumes.starting.lock(name).await);
         }
         let others = executor.list().await?;
         if (others.iter()).any(|other| volumes.is_rival(other, &self.task, written)) {

@@ -174,24 +174,32 @@ impl Volumes {
         }
     }
 
-    /// Makes the task's volumes ready, or says why it must not mount them. Returns the records of those
-    /// that it writes to, ordered by name.
-    pub(super) async fn admit(&self, task: &Task) -> Result<Vec<Volume>, String> {
-        let mut written = BTreeMap::new();
+    /// Makes the task's volumes ready, or says why it must not mount them. Returns those that it
+    /// writes to.
+    pub(super) async fn admit(&self, task: &Task) -> Result<WrittenVolumes, String> {
+        let mut written = WrittenVolumes::new();
         for mount in mounted(task) {
-            if !self.records.contains(&mount.name) {
-                continue;
+            let mut record = None;
+            if self.records.contains(&mount.name) {
+                let Some(local) = self.keeper.admit(&mount.name).await? else {
+                    continue;
+                };
+                record = Some(*local);
             }
-            let local = self.keeper.admit(&mount.name).await?;
-            if let Some(volume) = local.filter(|_| mount.is_writable) {
-                written.insert(mount.name, *volume);
+            if mount.is_writable {
+                written.insert(mount.name, record);
             }
         }
-        Ok(written.into_values().collect())
+        Ok(written)
     }
 
     /// Whether the task has to wait for this container, which writes to one of the volumes.
-    pub(super) fn is_rival(&self, other: &Container, task: &Task, written: &[Volume]) -> bool {
+    pub(super) fn is_rival(
+        &self,
+        other: &Container,
+        task: &Task,
+        written: &WrittenVolumes,
+    ) -> bool {
         let own_name = task.container_name();
         let Some((own, own_id)) = self.writer(&own_name) else {
             return false;
@@ -204,8 +212,9 @@ impl Volumes {
             ..own
         };
 
-        let excludes =
-            |volume: &Volume| writes_to(other, &volume.name) && must_wait(volume, own, writer);
+        let excludes = |(name, record): (&String, &Option<Volume>)| {
+            writes_to(other, name) && must_wait(record.as_ref(), own, writer)
+        };
         other_id != own_id
             && other.spec.labels.contains_key(TASK_LABEL)
             && matches!(other.status, Status::Running { .. })
@@ -228,6 +237,9 @@ impl Volumes {
         Some((writer, id))
     }
 }
+
+/// The volumes that a task writes to, by name, each with its record if the node has one.
+pub(super) type WrittenVolumes = BTreeMap<String, Option<Volume>>;
 
 fn writes_to(container: &Container, volume: &str) -> bool {
     let mut writable = container

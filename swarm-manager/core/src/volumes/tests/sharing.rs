@@ -263,8 +263,13 @@ fn an_agent_waits_for_instances_and_removed_writers_but_not_for_other_services()
         slot: "1",
         is_wanted,
     };
-    let waits =
-        |(name, is_wanted)| must_wait(world.volume(), writer("db", true), writer(name, is_wanted));
+    let waits = |(name, is_wanted)| {
+        must_wait(
+            Some(world.volume()),
+            writer("db", true),
+            writer(name, is_wanted),
+        )
+    };
     assert_eq!([("other", true), ("other", false)].map(waits), [false; 2]);
     let rivals = [
         ("db", false),
@@ -273,6 +278,11 @@ fn an_agent_waits_for_instances_and_removed_writers_but_not_for_other_services()
         ("removed", false),
     ];
     assert_eq!(rivals.map(waits), [true; 4]);
+
+    // Without a record, a start-first update and other services wait for nothing.
+    let waits = |(name, is_wanted)| must_wait(None, writer("db", true), writer(name, is_wanted));
+    let others = [("db", false), ("db", true), ("other", false)];
+    assert_eq!(others.map(waits), [true, false, false]);
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl Volumes {
                 };
                 other.is_writable
                     && written.iter().any(|it| it.name == other.volume)
-                    && (self.assigned(&other.volume)).is_some_and(|it| must_wait(it, own, writer))
+                    && must_wait(self.assigned(&other.volume), own, writer)
             };
             let waits = self.env.sabotage != Some(Sabotage::WriterNotAwaited);
             if waits && self.disk.mounts.iter().any(is_rival) {
