@@ -9,7 +9,7 @@ use swarm_model::{
     id::{NodeId, TaskId},
     store::{Event, Object, Store},
     time::Timestamp,
-    types::{NodeState, Volume, VolumeData, WatchState},
+    types::{NodeState, Protection, Volume, VolumeData, WatchState},
     volumes::mounted,
 };
 
@@ -129,7 +129,8 @@ impl Ledger {
         {
             return Err(format!("volume {name} fails over from a home that is up"));
         }
-        if name == PROXY {
+        // A proxy starts with the latest copy, whatever its age.
+        if name == PROXY || old.protection() == Protection::Movable {
             return Ok(());
         }
         let watch = old.watch.filter(|watch| watch.state == WatchState::Quiet);

@@ -104,9 +104,11 @@ impl Suspicions {
         // The operator's constraint may name another node.
         let is_free =
             !(task.spec.placement.constraints.iter()).any(|constraint| constraint.contains("=="));
+        // The service's own copy is on another node, which may be lost.
+        let own_copy = volume.and_then(|volume| volume.own_copy(&task.service_annotations.name));
         if task.node == home.id {
             count("tasks placed at a sick home");
-        } else if is_free && !task.missing_data().is_empty() {
+        } else if is_free && own_copy.is_none() && !task.missing_data().is_empty() {
             return Err(format!(
                 "{} leaves volume {} on its sick home",
                 task.container_name(),
