@@ -63,7 +63,7 @@ pub enum VolumeFact {
     Synced,
     /// The source or the target gives up.
     Failed(String),
-    /// A former home has deleted its sealed copy, or marked its replaced one.
+    /// A former home no longer has its sealed copy, or has marked its replaced one.
     Deleted,
     /// The standby copy that it has complete for the whole group.
     Standby(Generation),

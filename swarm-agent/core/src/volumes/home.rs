@@ -460,23 +460,22 @@ fn checkpoint_step(volume: &Volume, stamp: &Stamp) -> Option<NodeStep> {
 /// The step of a former home.
 fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
     let mut copies = volume.old_copies.iter();
-    let Some(due) = copies.find(|copy| copy.node == *node && (copy.is_due || copy.is_replaced))
-    else {
+    let Some(old) = copies.find(|copy| copy.node == *node) else {
         return NodeStep::Rest;
     };
-    if due.is_replaced {
+    if old.is_replaced {
         // Without its identifier, no swarm that is restored from a backup takes it for the data.
         let before = stamp(disk).cloned().unwrap_or_default();
         let marked = Stamp {
             id: VolumeId::default(),
-            is_kept: due.is_newer || (before.is_kept && volume.waits_for_home()),
+            is_kept: old.is_newer || (before.is_kept && volume.waits_for_home()),
             is_replaced: true,
             is_abandoned: false,
             ..before
         };
         return match &disk.copy {
             Some(_) if stamp(disk) != Some(&marked) => NodeStep::Write(marked),
-            Some(copy) if due.is_newer && !copy.has_options => match due.fingerprint {
+            Some(copy) if old.is_newer && !copy.has_options => match old.fingerprint {
                 None => NodeStep::SetAsideUnused,
                 Some(fingerprint) if volume.data == VolumeData::Present => {
                     NodeStep::Compare(fingerprint)
@@ -488,7 +487,8 @@ fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
         };
     }
     match stamp(disk) {
-        Some(stamp) if stamp.id == volume.id && stamp.sealed == due.epoch => NodeStep::Delete,
+        _ if disk.copy.is_some() && !old.is_due => NodeStep::Rest,
+        Some(stamp) if stamp.id == volume.id && stamp.sealed == old.epoch => NodeStep::Delete,
         Some(_) | None => NodeStep::Report(VolumeFact::Deleted),
     }
 }

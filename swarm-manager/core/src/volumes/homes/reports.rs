@@ -33,7 +33,7 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
     } else if volume.is_unconfirmed() {
         return;
     } else if report.fact == VolumeFact::Deleted {
-        (volume.old_copies).retain(|copy| copy.node != *node || !(copy.is_due || copy.is_replaced));
+        volume.old_copies.retain(|copy| copy.node != *node);
     } else if report.fact == VolumeFact::Diverged {
         let mut copies = volume.old_copies.iter_mut();
         let own = copies.find(|copy| copy.node == *node);

@@ -54,6 +54,18 @@ fn a_drain_copies_while_the_task_runs_and_the_old_copy_goes_after_a_day() {
 }
 
 #[test]
+fn an_old_copy_that_the_operator_has_removed_is_not_advised_for_a_lost_home() {
+    let (mut world, _) = World::with(database("db", "move"));
+    world.change(&to("n1")).unwrap();
+    world.disk("n2").copy = None;
+    world.run();
+
+    world.lose("n1");
+    let remedy = world.problem().unwrap().remedy;
+    assert!(remedy.contains("adopt --empty data"), "{remedy}");
+}
+
+#[test]
 fn volumes_and_services_that_mounts_connect_move_together_under_any_policy() {
     for policy in ["", "keep", "move"] {
         let mut spec = database("db", policy);
