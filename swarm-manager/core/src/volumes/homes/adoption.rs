@@ -112,7 +112,7 @@ fn other_holders(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> BTreeSe
 
 /// The services that can run on no node together with one whose own copy is on `chosen`. No move
 /// could bring them that copy, so they would wait for it for ever.
-fn kept_apart(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> Vec<String> {
+pub(super) fn kept_apart(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> Vec<String> {
     let fits = |service: &Service, node| meets_constraints(&service.serving_spec().task, node);
     let owners = volume.other_copy(chosen).into_iter();
     let owners = owners.flat_map(|copy| &copy.services);

@@ -9,7 +9,7 @@ use swarm_model::{
     types::{LaterCopy, Node, NodeState, Recheck, Volume, VolumeData},
 };
 
-use super::{hostname, raise_epoch, with_new_home};
+use super::{adoption::kept_apart, hostname, raise_epoch, with_new_home};
 
 /// Begins the recheck of a restored record, and ends its move. The commit of that may be lost, so its
 /// seal stays.
@@ -118,7 +118,11 @@ fn with_later_home(
     rng: &mut dyn Random,
 ) -> Volume {
     let earlier = Some(before.node.clone()).filter(|it| it != node && draft.node(it).is_some());
+    let apart = kept_apart(draft, &before, node);
     let mut volume = with_new_home(draft, before, node, rng);
+    for user in &mut volume.users {
+        user.is_newcomer |= apart.contains(&user.service);
+    }
     if let Some(earlier) = earlier {
         volume.add_other_copy(&earlier, true);
     }

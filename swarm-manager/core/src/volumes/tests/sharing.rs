@@ -181,6 +181,29 @@ fn services_that_constraints_keep_apart_both_run_whichever_copy_is_adopted() {
 }
 
 #[test]
+fn services_that_constraints_keep_apart_both_run_when_a_restore_has_forgotten_the_adoption() {
+    let mut world = World::new();
+    let app = world.create(on("n2", sidecar("app")));
+    let worker = world.create(on("n3", sidecar("worker")));
+    world.wait(10);
+    let mut saved = world.volume().clone();
+    world.adopt("n3", false).unwrap();
+    world.wait(10);
+
+    let (version, now) = (world.volume().meta.version, world.cluster.now);
+    let draft = swarm_model::store::Draft::new(&world.cluster.store, now);
+    crate::volumes::begin_recheck(&draft, &mut saved);
+    (world.cluster).commit(Transaction::new(now).put(Object::Volume(saved), version));
+    world.wait(10);
+
+    assert_eq!(world.volume().hostname, "n3");
+    assert_eq!(
+        [world.places(&app), world.places(&worker)],
+        [["n2"], ["n3"]]
+    );
+}
+
+#[test]
 fn services_that_an_earlier_release_has_parted_keep_their_tasks_and_copies() {
     let (mut world, app) = World::with(sidecar("app"));
     let db = world.create(on("n3", database("db", "")));
