@@ -35,11 +35,12 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     let host = choose_host(cluster)?;
     let due = due_tasks(cluster, host);
     let stranded = (lock(&host.worker).volumes.disk.copies.keys().cloned()).collect();
+    let deadline = last_contact(cluster, host) + LIMIT;
 
     (cluster.env).trace(format_args!("FAULT host {} is lost", host.id));
     cluster.power(host.id, false);
     futures::try_join!(
-        check_failovers(cluster, host, &due),
+        check_failovers(cluster, host, &due, deadline),
         check_new_volume(cluster, host)
     )?;
     observe(cluster, "without a host", |store, containers| {
@@ -76,8 +77,24 @@ fn due_tasks(cluster: &Cluster, host: &Host) -> Vec<Task> {
     tasks
 }
 
-async fn check_failovers(cluster: &Cluster, host: &Host, due: &[Task]) -> Result<(), String> {
-    let deadline = *lock(&host.last_heartbeat) + LIMIT;
+/// The time of a host's last heartbeat. That of the leader's host is Raft's, which is far more frequent.
+fn last_contact(cluster: &Cluster, host: &Host) -> Duration {
+    if cluster
+        .leader()
+        .is_some_and(|leader| leader.host == host.id)
+    {
+        elapsed()
+    } else {
+        *lock(&host.last_heartbeat)
+    }
+}
+
+async fn check_failovers(
+    cluster: &Cluster,
+    host: &Host,
+    due: &[Task],
+    deadline: Duration,
+) -> Result<(), String> {
     for task in due {
         let service = &task.service_annotations.name;
         await_assignment(cluster, (service, task.slot), host, deadline).await?;
