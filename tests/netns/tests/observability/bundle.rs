@@ -79,7 +79,8 @@ fn plant(swarm: &Swarm) -> Vec<String> {
     swarm.until_serving("web", 1).unwrap();
     wait::until("the probe's output in a problem", CONVERGE_TIMEOUT, || {
         let problems = api::get(manager, "/swarm.v1/problems")?.to_string();
-        ensure!(problems.contains(SECRET), "{problems}");
+        ensure!(problems.contains(VARIABLE), "{problems}");
+        assert!(!problems.contains(SECRET), "{problems}");
         Ok(())
     })
     .unwrap();

@@ -238,10 +238,14 @@ fn a_lost_rule_is_named(swarm: &Swarm) {
         let warned = String::from_utf8(output.stderr).unwrap();
         assert!(output.status.success(), "{command}: {warned}");
         for label in labels {
-            assert!(
-                warned.contains(&format!("old_page loses the label {label}")),
-                "{command}: {warned}"
-            );
+            // A deployment keeps the restrictions that were set by hand.
+            let (name, _) = label.split_once('=').unwrap();
+            let expected = if command.starts_with("stack") && name.contains(".allow") {
+                format!("old_page keeps the label {name}")
+            } else {
+                format!("old_page loses the label {label}")
+            };
+            assert!(warned.contains(&expected), "{command}: {warned}");
         }
     }
 }
