@@ -9,7 +9,7 @@ use std::{
 use swarm_agent_core::host_firewall::Firewall;
 use swarm_agent_net::{NetError, Netlink};
 use swarm_model::{
-    netfilter::{Dump, Route, Topology, port_sets},
+    netfilter::{Dump, Route, Topology, needed_sets},
     types::Subnet,
 };
 use tokio::{process::Command, time::timeout};
@@ -65,7 +65,7 @@ pub(crate) async fn dump() -> anyhow::Result<Dump> {
         output("nft", &["--json", "--terse", "list", "ruleset"]),
     )?;
 
-    let sets = port_sets(&listing);
+    let sets = needed_sets(&listing);
     let mut nftables = vec![listing];
     for [family, table, name] in &sets {
         nftables.push(output("nft", &["--json", "list", "set", family, table, name]).await?);

@@ -129,6 +129,10 @@ fn parse_test(option: &str, values: &[&str]) -> Option<Test> {
         ("--state" | "--ctstate", [list]) => {
             Test::Constant((list.split(',')).any(|state| matches!(state, "NEW" | "DNAT")))
         }
+        ("--limit" | "--limit-burst", _) => Test::WithinLimit,
+        _ if option.starts_with("--hashlimit") && option != "--hashlimit-above" => {
+            Test::WithinLimit
+        }
         ("--ctdir", [direction]) => Test::Constant(*direction == "ORIGINAL"),
         ("--dst-type", [kind]) => Test::Constant(*kind == "LOCAL"),
         ("--tcp-flags", [mask, set]) => {

@@ -19,7 +19,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    nftables::port_sets,
+    nftables::needed_sets,
     reach::{Publication, Restriction},
 };
 use crate::types::{Protocol, Subnet};
@@ -35,7 +35,7 @@ pub struct Dump {
     pub iptables: String,
     /// `ip6tables-save`.
     pub ip6tables: String,
-    /// `nft --json --terse list ruleset`, then `nft --json list set` for each of its [`port_sets`].
+    /// `nft --json --terse list ruleset`, then `nft --json list set` for each of its [`needed_sets`].
     pub nftables: Vec<String>,
 }
 
@@ -105,7 +105,9 @@ enum Test {
     Output(Vec<String>),
     /// A test with one result for the first packet of every connection, as of its conntrack state.
     Constant(bool),
-    /// Any other test, such as a rate limit or a mark.
+    /// A rate limit that ordinary traffic stays within.
+    WithinLimit,
+    /// Any other test, such as a mark.
     Unknown,
 }
 

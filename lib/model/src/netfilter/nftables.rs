@@ -20,21 +20,47 @@ const DNAT_PRIORITY: i64 = -100;
 /// The tables of firewalld and dockerd, which let published ports pass.
 const STOCK_TABLES: [&str; 2] = ["firewalld", "docker-bridges"];
 
+/// The most elements of a set of addresses that are read.
+const MAX_CLIENTS: usize = 256;
+
 /// The elements of sets, by the full names of those.
 type Sets<'a> = BTreeMap<String, &'a Value>;
 
-/// The family, table and name of each set of ports in a terse listing, which omits the elements.
-pub fn port_sets(listing: &str) -> Vec<[String; 3]> {
+/// The family, table and name of each set of ports or of admitted clients in a terse listing, which
+/// omits the elements. Ban lists are left out, because they are large and close no port.
+pub fn needed_sets(listing: &str) -> Vec<[String; 3]> {
     let documents = [serde_json::from_str(listing).unwrap_or_default()];
-    let sets = objects(&documents, "set").filter(|set| set["type"] == "inet_service");
+    let admitting: BTreeSet<String> = objects(&documents, "rule")
+        .flat_map(admitted_sets)
+        .collect();
+
+    let sets = objects(&documents, "set").filter(|set| {
+        set["type"] == "inet_service" || admitting.contains(&full_name(set, text(&set["name"])))
+    });
     sets.map(|set| ["family", "table", "name"].map(|key| text(&set[key]).to_owned()))
         .collect()
+}
+
+/// The sets of sources that a rule accepts, or excepts from its verdict.
+fn admitted_sets(rule: &Value) -> impl Iterator<Item = String> {
+    let statements = items(&rule["expr"]);
+    let mut verdicts = statements.iter().filter_map(|it| verdict(rule, it));
+    let accepts = verdicts.any(|it| matches!(it, Verdict::Accept | Verdict::Return));
+
+    let tests = statements.iter().map(|statement| &statement["match"]);
+    tests
+        .filter(move |test| accepts || test["op"] == "!=")
+        .filter(|test| test["left"]["payload"]["field"] == "saddr")
+        .filter_map(|test| Some(full_name(rule, text(&test["right"]).strip_prefix('@')?)))
 }
 
 pub(super) fn parse(listings: &[String], ruleset: &mut Ruleset) {
     let documents = listings.iter().map(|json| serde_json::from_str(json));
     let documents: Vec<Value> = documents.map(Result::unwrap_or_default).collect();
-    let listed = objects(&documents, "set").filter(|set| set["elem"].is_array());
+    let listed = objects(&documents, "set").filter(|set| {
+        let count = set["elem"].as_array().map(Vec::len);
+        count.is_some_and(|count| count <= MAX_CLIENTS || set["type"] == "inet_service")
+    });
     let sets: Sets<'_> = listed
         .map(|set| (full_name(set, text(&set["name"])), &set["elem"]))
         .collect();
@@ -129,6 +155,8 @@ fn parse_rule(rule: &Value, sets: &Sets<'_>) -> Vec<Rule> {
             return entries.collect();
         } else if let Some(rule) = new(matches.clone(), statement) {
             return vec![rule];
+        } else if statement.get("limit").is_some_and(|it| it["inv"] != true) {
+            matches.push(Test::WithinLimit.into());
         } else if !["counter", "log"]
             .iter()
             .any(|key| statement.get(key).is_some())
@@ -227,6 +255,8 @@ fn ports(operator: &str, right: &Value) -> Option<Vec<RangeInclusive<u16>>> {
 fn addresses(right: &Value) -> Option<Vec<RangeInclusive<IpAddr>>> {
     let address = |value: &Value| text(value).parse::<IpAddr>().ok();
     let range = |item: &Value| {
+        // An element with a comment, a counter or a timeout.
+        let item = item["elem"].get("val").unwrap_or(item);
         if let Some(prefix) = item.get("prefix") {
             let length = u8::try_from(prefix["len"].as_u64()?).ok()?;
             return Some(addresses_of(

@@ -146,7 +146,7 @@ impl<'a> Walk<'a> {
             for found in rule.matches.iter().filter(|_| !rule.is_ban()) {
                 let ranges = if let Test::Source(ranges) = &found.test {
                     ranges.as_slice()
-                } else if matches!(found.test, Test::Input(_)) {
+                } else if matches!(found.test, Test::Input(_) | Test::Destination(_)) {
                     routes.as_slice()
                 } else {
                     continue;
@@ -196,6 +196,18 @@ impl<'a> Walk<'a> {
         Some(&longest.interface)
     }
 
+    /// The host's addresses to which a client connects: those in its subnet, or else all.
+    fn destinations(&self, client: IpAddr) -> Vec<IpAddr> {
+        let all = self.host.addresses.iter().filter(|it| !it.is_loopback());
+        let subnets = self.host.routes.iter().map(|it| IpNet::from(it.subnet));
+        let subnets = subnets.filter(|it| it.prefix_len() > 0 && it.contains(&client));
+        let subnet = subnets.max_by_key(IpNet::prefix_len);
+
+        let is_near = |address: &&IpAddr| subnet.is_some_and(|subnet| subnet.contains(*address));
+        let has_near = all.clone().any(|address| is_near(&address));
+        all.filter(|it| !has_near || is_near(it)).copied().collect()
+    }
+
     /// A chain's verdict, or `None` if it returns. `names_port`: a jump to it has named the port.
     fn chain(
         &mut self,
@@ -241,7 +253,10 @@ impl<'a> Walk<'a> {
         let is_ban = rule.is_ban();
         let mut truth = Truth::Yes;
         let mut spares_set = false;
-        for found in &rule.matches {
+        // A rate limit closes no port, also where a drop follows it.
+        let ignores_limit = self.scope == Scope::NamedPorts && rule.verdict != Verdict::Drop;
+        let matches = rule.matches.iter();
+        for found in matches.filter(|it| !ignores_limit || it.test != Test::WithinLimit) {
             // A client from an unread set is rare, so "all but the set" stands for all clients.
             if found.is_negated && found.test == Test::SourceSet && rule.verdict == Verdict::Drop {
                 spares_set = true;
@@ -268,10 +283,10 @@ impl<'a> Walk<'a> {
     }
 
     fn truth(&self, found: &Match, packet: Packet<'_>) -> Truth {
-        let (port, destinations) = if packet.is_after_dnat {
-            (self.port.translated_port, &[CONTAINER][..])
+        let port = if packet.is_after_dnat {
+            self.port.translated_port
         } else {
-            (self.port.port, self.host.addresses.as_slice())
+            self.port.port
         };
         let is_true = match &found.test {
             Test::Ipv6 => packet.source.is_ipv6(),
@@ -279,9 +294,10 @@ impl<'a> Walk<'a> {
             Test::Port(ranges) => is_within(ranges, &port),
             Test::OriginalPort(ranges) => is_within(ranges, &self.port.port),
             Test::Source(ranges) => is_within(ranges, &packet.source),
+            Test::Destination(ranges) if packet.is_after_dnat => is_within(ranges, &CONTAINER),
             Test::Destination(ranges) => {
-                let mut reachable = destinations.iter().filter(|address| !address.is_loopback());
-                reachable.any(|address| is_within(ranges, address))
+                let own = self.destinations(packet.source);
+                own.iter().any(|address| is_within(ranges, address))
             }
             Test::Input(patterns) => match packet.interface {
                 Some(interface) => is_among(patterns, interface),
@@ -290,7 +306,7 @@ impl<'a> Walk<'a> {
             },
             Test::Output(patterns) => is_bridge(patterns),
             Test::Constant(result) => *result,
-            Test::SourceSet | Test::Unknown => return Truth::Unknown,
+            Test::SourceSet | Test::WithinLimit | Test::Unknown => return Truth::Unknown,
         };
         if is_true == found.is_negated {
             Truth::No

@@ -15,7 +15,7 @@ fn host() -> Topology {
         interface: interface.into(),
     };
     Topology {
-        addresses: vec!["203.0.113.1".parse().unwrap()],
+        addresses: vec![[203, 0, 113, 1].into(), [10, 1, 0, 1].into()],
         routes: vec![route([0; 4], 0, "eth0"), route([10, 1, 0, 0], 16, "eth1")],
     }
 }
@@ -212,11 +212,16 @@ fn of_nftables(hook: &str, rules: &[Value]) -> Ruleset {
     let rules = rules
         .iter()
         .map(|statements| json!({"chain": "early", "handle": 4, "expr": statements}));
-    let mut objects = vec![of_table("chain", chain), of_table("set", set)];
+    let laptop = json!({"elem": {"val": "192.0.2.7", "comment": "laptop"}});
+    let admins = json!({"name": "admins", "type": "ipv4_addr", "elem": [laptop]});
+    let sets = [set, admins].map(|set| of_table("set", set));
+    let mut objects = [&[of_table("chain", chain)], &sets[..]].concat();
     objects.extend(rules.map(|rule| of_table("rule", rule)));
 
     let listing = json!({"nftables": objects}).to_string();
-    assert_eq!(port_sets(&listing), [["inet", "own", "closed"]]);
+    let needed = needed_sets(&listing);
+    assert_eq!(needed[0], ["inet", "own", "closed"]);
+    assert_eq!(needed.len() == 2, listing.contains("@admins"));
     Ruleset::parse(&Dump {
         nftables: vec![listing],
         ..Dump::default()
@@ -250,7 +255,19 @@ fn a_rule_of_nftables_closes_the_port_that_it_names_on_the_way_to_containers() {
             "192.0.2.0/24,198.51.100.7/32",
         ),
         (json!([named, source("!=", json!("@office")), drop]), "?"),
+        (
+            json!([named, source("!=", json!("@admins")), drop]),
+            "192.0.2.7/32",
+        ),
         (json!([named, source("==", json!("@banned")), drop]), "open"),
+        (
+            json!([
+                named,
+                test(field("ip", "daddr"), "==", json!("203.0.113.1")),
+                drop
+            ]),
+            "10.1.0.0/16",
+        ),
         (
             json!([named, {"limit": {"rate": 10, "inv": true}}, drop]),
             "open",
@@ -265,6 +282,36 @@ fn a_rule_of_nftables_closes_the_port_that_it_names_on_the_way_to_containers() {
         );
         assert_eq!(closure(&of_nftables("input", &rules), tcp(5432)), "open");
     }
+}
+
+#[test]
+fn a_drop_after_an_accepted_set_or_a_rate_limit_leaves_their_clients() {
+    let payload = |protocol, field| json!({"payload": {"protocol": protocol, "field": field}});
+    let test = |left, right| json!({"match": {"op": "==", "left": left, "right": right}});
+    let named = test(payload("tcp", "dport"), json!(5432));
+    for (condition, expected) in [
+        (
+            test(payload("ip", "saddr"), json!("@admins")),
+            "192.0.2.7/32",
+        ),
+        (json!({"limit": {"rate": 100, "per": "second"}}), "open"),
+    ] {
+        let rules = [
+            json!([named, condition, {"accept": null}]),
+            json!([named, {"drop": null}]),
+        ];
+        assert_eq!(
+            closure(&of_nftables("prerouting", &rules), tcp(5432)),
+            expected
+        );
+    }
+
+    let limited = filter(
+        "-A DOCKER-USER -p tcp --dport 5432 -m limit --limit 100/sec --limit-burst 9 -j RETURN
+         -A DOCKER-USER -p tcp --dport 5432 -j DROP",
+    );
+    assert_eq!(closure(&limited, tcp(5432)), "open");
+    assert_eq!(shown(limited.docker_user(tcp(5432), &host())), "?");
 }
 
 proptest! {

@@ -2,7 +2,12 @@
 //!
 //! A range has tens of thousands of ports, so whatever its ports share is worked out once for all.
 
-use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 use core::net::Ipv4Addr;
 
 use ipnet::IpNet;
@@ -202,7 +207,7 @@ impl Planner<'_, '_> {
         let at_addresses = at_addresses.filter(|(key, _)| !is_own_alias(key.addr));
         let at_addresses = at_addresses.map(|(key, value)| (key.proto, key.port_be, value));
 
-        let mut warning = None;
+        let (mut inexact, mut rules) = (BTreeSet::new(), None);
         for (proto, port_be, value) in everywhere.chain(at_addresses) {
             if value.allow_list != 0 || value.service == 0 {
                 continue;
@@ -214,14 +219,16 @@ impl Planner<'_, '_> {
             value.allow_list = list_number(self.view, &mut self.lists, Some(&found.admitted));
             value.flags |= FIREWALLED;
 
-            if let (None, Some(lost)) = (&warning, found.lost_rule) {
-                warning = Some(format!(
-                    "the host's firewall closes published port {}/{} ({}), also for the clients that it admits by more than their address ({lost}): give the port an allow-list",
-                    port.port, port.protocol, found.rule
-                ));
+            if let Some(lost) = found.lost_rule {
+                inexact.insert(format!("{}/{}", port.port, port.protocol));
+                rules.get_or_insert((found.rule, lost));
             }
         }
-        warning
+
+        let (ports, (rule, lost)) = (Vec::from_iter(inexact).join(", "), rules?);
+        Some(format!(
+            "the host's firewall closes published port {ports} ({rule}), also for the clients that it admits by more than their address ({lost}): give the port an allow-list"
+        ))
     }
 
     /// Writes the lists that ports refer to. A list's number is a hash of its content, so a port
