@@ -121,7 +121,9 @@ pub enum InvalidRule {
         given: String,
     },
     /// A port is named that the service does not publish.
-    #[error("label {0} names a port that the service does not publish")]
+    #[error(
+        "label {0} names a port that the service does not publish: remove it, or name the published port in it"
+    )]
     NotPublished(String),
     /// The service publishes nothing that could be restricted.
     #[error("label {PREFIX}{0} needs a published port")]
