@@ -138,6 +138,11 @@ impl Api {
         }
     }
 
+    /// containerd's socket and the namespace, by which its shims are found.
+    pub(super) fn address(&self) -> (&Path, &str) {
+        (&self.socket, self.namespace.to_str().unwrap_or_default())
+    }
+
     /// For services that only one caller needs.
     pub(crate) fn channel(&self) -> TimedChannel {
         self.channel.clone()

@@ -1,13 +1,15 @@
 //! Kills orphaned and stuck shims. When an agent exits while containerd starts a shim for it,
 //! containerd gives up and forgets the shim, which would run for ever.
 
-use std::fs;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use procfs_core::FromRead as _;
 use procfs_core::process::Status;
+use serde_json::Value;
 
 struct Shim {
     pid: i32,
@@ -72,6 +74,32 @@ pub(super) fn init_pid(socket: &Path, namespace: &str, container: &str) -> Optio
     let shim = shims.iter().find(|shim| shim.container == container)?;
     let pid = fs::read_to_string(shim.process.join("cwd/init.pid")).ok()?;
     pid.trim().parse().ok().map(Pid::from_raw)
+}
+
+/// Blanks an error in the runtime's log, which stays for as long as the container. It quotes the command
+/// of a failed `exec`, which may be a password. The shim still needs the lines of other commands.
+pub(super) fn erase_error(
+    socket: &Path,
+    namespace: &str,
+    container: &str,
+    error: &str,
+) -> io::Result<()> {
+    let shims = all(socket, namespace);
+    let Some(shim) = shims.iter().find(|shim| shim.container == container) else {
+        return Ok(());
+    };
+    let path = shim.process.join("cwd/log.json");
+
+    let mut offset = 0;
+    for line in fs::read(&path)?.split_inclusive(|byte| *byte == b'\n') {
+        let entry: Value = serde_json::from_slice(line).unwrap_or_default();
+        if entry["msg"].as_str().is_some_and(|it| error.contains(it)) {
+            let log = fs::File::options().write(true).open(&path)?;
+            return log.write_all_at(&vec![b' '; line.trim_ascii_end().len()], offset);
+        }
+        offset += line.len() as u64;
+    }
+    Ok(())
 }
 
 /// The processes that were started from outside the given ones: a container's first, and those of `exec`.

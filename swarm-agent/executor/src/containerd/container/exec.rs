@@ -28,8 +28,8 @@ use super::start::start_exit_code;
 use super::stdio::make_fifo;
 use super::store::ContainerStore;
 use crate::containerd::client::{Api, unless_missing};
-use crate::containerd::joined;
 use crate::containerd::runtime::ensure_profile;
+use crate::containerd::{joined, shims};
 use crate::executor::{ExecOutput, ExecStream};
 use crate::host::HostFeatures;
 use crate::host::apparmor::AppArmor;
@@ -225,7 +225,11 @@ impl ExecRunner {
         };
         self.delete_exec(id, exec_id).await?;
         if status.message().contains("OCI runtime exec failed") {
-            let message = status.message();
+            let (message, (socket, namespace)) = (status.message(), self.api.address());
+            let erased = blocking(|| shims::erase_error(socket, namespace, id.as_str(), message));
+            if let Err(error) = erased {
+                tracing::warn!(container = %id, %error, "cannot erase a failed command from the runtime's log");
+            }
             return Err(Error::Exec {
                 exit_code: start_exit_code(message),
                 // What containerd says beside the runtime's message.
