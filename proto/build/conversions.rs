@@ -12,7 +12,7 @@ use prost_types::{
 
 /// Core types outside `swarm_model::types`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 20] = [
+const ELSEWHERE: [(&str, &str); 21] = [
     (
         "swarm_model::types",
         "Archive Repository BackupSnapshot=Snapshot BackupFault BackupRun BackupPhase Recovery RestoreOrder RestorePhase VolumeRestore",
@@ -26,6 +26,7 @@ const ELSEWHERE: [(&str, &str); 20] = [
         "BackupActivity BackupChange BackupChanged BackupReport BackupRow UncoveredMount",
     ),
     ("swarm_model::backup_store", "BackupStore"),
+    ("swarm_model::exposure", "Exposure"),
     ("swarm_model::labels::backup", "Retention"),
     (
         "swarm_model::agent_call",
@@ -132,6 +133,7 @@ const KEPT: [(&str, &[&str]); 12] = [
             "lock",
             "removed",
             "removed_networks",
+            "encrypts_since",
             "backups",
         ],
     ),

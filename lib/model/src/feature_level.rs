@@ -15,6 +15,7 @@ use alloc::format;
 
 use crate::{
     error::{Code, ControlError},
+    exposure,
     store::{Change, Object, Store, Transaction},
     time::Timestamp,
     types::{FeatureLevel, NodeState},
@@ -171,6 +172,9 @@ pub fn raise(
     }
     let mut raised = cluster.clone();
     raised.feature_level = level;
+    if cluster.feature_level < exposure::LEVEL && level >= exposure::LEVEL {
+        raised.encrypts_since = Some(now);
+    }
     let transaction = Transaction::new(now);
     Some(transaction.put(Object::Cluster(raised), cluster.meta.version))
 }

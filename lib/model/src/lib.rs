@@ -55,5 +55,5 @@ pub mod time;
 pub mod types;
 pub mod volumes;
 
-pub use network::{host_routes, network_options, sub_interface};
+pub use network::{exposure, host_routes, network_options, sub_interface};
 pub use spec::{constraint, devices, drivers, health_check, image_reference};

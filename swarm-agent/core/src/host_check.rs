@@ -231,7 +231,7 @@ fn ports(host: &Host) -> Outcome {
             .any(|port| port.protocol == protocol)
             .then_some(option)
     };
-    let options = option(Protocol::Udp, "--data-path-port").into_iter();
+    let options = option(Protocol::Udp, "--data-path-port or --tunnel-port").into_iter();
     let options: Vec<&str> = options
         .chain(option(Protocol::Tcp, "--listen-addr"))
         .collect();
@@ -239,7 +239,7 @@ fn ports(host: &Host) -> Outcome {
         "stop what `ss -tulpn` shows there, or give `swarm init` another {}",
         options.join(" and ")
     );
-    // Only managers and encrypted networks need the other ports.
+    // Only managers and tunnels need the other ports.
     let verdict = match host.ports.first() {
         Some((_, true)) => Verdict::Failure,
         Some((_, false)) | None => Verdict::Warning,

@@ -168,6 +168,11 @@ impl Tunnel {
         Ok(())
     }
 
+    /// Listens on another UDP port. The sessions go on.
+    pub async fn set_port(&self, port: u16) -> Result<(), TunnelError> {
+        self.apply(DeviceUpdate::new().set_listen_port(port)).await
+    }
+
     async fn apply(&self, update: DeviceUpdate) -> Result<(), TunnelError> {
         let (name, backend) = (self.name, self.backend);
         let applied = spawn_blocking(move || update.apply(&name, backend)).await;

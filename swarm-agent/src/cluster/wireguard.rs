@@ -1,4 +1,4 @@
-//! The WireGuard tunnels in which packets of encrypted networks travel to other nodes, and the
+//! The WireGuard tunnels in which encrypted packets travel to other nodes, and the
 //! rotation of their keys. `swarm_agent_core::network_encryption` decides.
 
 use std::{
@@ -11,11 +11,16 @@ use std::{
 
 use swarm_agent_core::{
     findings::TunnelMonitor,
-    network_encryption::{Needs, RotationState, Step, turn},
+    network_encryption::{FirstHandshakes, Needs, RotationState, Step, Transport, Tunnels, turn},
 };
 use swarm_agent_encryption::{Tunnel, TunnelError, WireGuardPeer};
 use swarm_agent_net::{NetError, Netlink, vxlan::WIREGUARD_PREFIX};
-use swarm_model::{assignments::Peer, id::NodeId, types::TunnelKey};
+use swarm_agent_session::SessionStatus;
+use swarm_model::{
+    assignments::Peer,
+    id::NodeId,
+    types::{HostFindings, TunnelKey, tunnel_ports},
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -52,12 +57,19 @@ pub(crate) struct Settings {
     pub(crate) run_dir: PathBuf,
     /// Follows the names of the interfaces, if several agents run on this machine.
     pub(crate) suffix: String,
-    /// The tunnels take turns with the two ports from here on.
-    pub(crate) port: u16,
+    /// The tunnels of a swarm without a port for them take turns with the two after this one.
+    pub(crate) data_path_port: u16,
     /// MTU of a tunnel.
     pub(crate) mtu: u32,
-    /// After what time keys are replaced.
-    pub(crate) period: Duration,
+    /// After what time keys are replaced, if the operator has said so.
+    pub(crate) period: Option<Duration>,
+}
+
+impl Settings {
+    fn port(&self, needs: &Needs, epoch: u64) -> u16 {
+        let ports = tunnel_ports(needs.own.tunnel_port, self.data_path_port);
+        ports[usize::from(turn(epoch)) % ports.len()]
+    }
 }
 
 /// Removes the private keys of this host.
@@ -82,6 +94,7 @@ struct Device {
 /// The tunnels of this node.
 pub(crate) struct Encryption {
     settings: Settings,
+    state: StateDir,
     netlink: Netlink,
     pub(crate) plane: DataPlane,
     /// Takes the public keys, which the managers distribute.
@@ -91,8 +104,10 @@ pub(crate) struct Encryption {
     /// Changes when an operator wants new keys.
     pub(crate) renew: watch::Sender<()>,
     tunnels: BTreeMap<u64, Device>,
-    /// The device that leads to each peer.
-    ifindex_by_peer: BTreeMap<NodeId, u32>,
+    /// What the data plane was told last.
+    programmed: Tunnels,
+    first_handshakes: FirstHandshakes,
+    has_session: bool,
     /// Whether an operator wants new keys.
     is_asked: bool,
     monitor: TunnelMonitor,
@@ -100,16 +115,24 @@ pub(crate) struct Encryption {
 }
 
 impl Encryption {
-    pub(crate) fn new(settings: Settings, netlink: Netlink, plane: DataPlane) -> Self {
+    pub(crate) fn new(
+        settings: Settings,
+        state: StateDir,
+        netlink: Netlink,
+        plane: DataPlane,
+    ) -> Self {
         Self {
             settings,
+            state,
             netlink,
             plane,
             public_keys: watch::Sender::default(),
             live_peers: watch::Sender::default(),
             renew: watch::Sender::default(),
             tunnels: BTreeMap::new(),
-            ifindex_by_peer: BTreeMap::new(),
+            programmed: Tunnels::default(),
+            first_handshakes: FirstHandshakes::default(),
+            has_session: false,
             is_asked: false,
             monitor: TunnelMonitor::default(),
             started: Instant::now(),
@@ -119,27 +142,40 @@ impl Encryption {
     /// Continues where the agent before this one has ended. Call it before the data plane gets a
     /// plan and before a session is opened: both would otherwise say that this node has no tunnels,
     /// and packets would be lost.
-    pub(crate) async fn resume(&mut self, state: &StateDir) {
-        self.take_over().await;
+    pub(crate) async fn resume(&mut self) {
+        let switched = self.state.switched_peers().unwrap_or_else(|error| {
+            warn!(%error, "nodes from before 0.7.0 get clear text until their next handshake");
+            BTreeSet::new()
+        });
+        self.first_handshakes = FirstHandshakes::resume(switched);
+        let assignments = self.state.assignments().ok().flatten();
+        let needs = assignments.as_ref().map(Needs::of);
+        let stored = needs.clone().unwrap_or_default();
+        self.take_over(&stored).await;
+        self.plane.resume_needs(stored);
         self.publish_keys();
-        if !self.tunnels.is_empty()
-            && let Ok(Some(assignments)) = state.assignments()
-            && let Err(error) = self.reconcile(Needs::of(&assignments)).await
-        {
-            warn!(%error, "cannot resume the WireGuard tunnels; encrypted networks are interrupted");
+
+        // The peers that have switched come first, so that no failure of a tunnel leads to clear text.
+        let mut resumed = self.program(BTreeMap::new()).await;
+        if let Some(needs) = needs.filter(|_| resumed.is_ok() && !self.tunnels.is_empty()) {
+            resumed = self.reconcile(needs).await.map(drop);
+        }
+        if let Err(error) = resumed {
+            warn!(%error, "cannot resume the WireGuard tunnels; encrypted traffic is interrupted");
         }
     }
 
     /// Keeps the tunnels until the data plane is taken down.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, sessions: watch::Receiver<SessionStatus>) {
         let (mut needs, mut renewals) = (self.plane.needs(), self.renew.subscribe());
         loop {
             let wanted = needs.borrow_and_update().clone();
+            self.has_session = sessions.borrow().open;
             let rest = match self.reconcile(wanted).await {
                 Ok(rest) => rest,
                 Err(ReconcileError::Plane(DataPlaneError::Down)) => return,
                 Err(error) => {
-                    warn!(%error, "cannot update the WireGuard tunnels; encrypted networks do not reach all nodes");
+                    warn!(%error, "cannot update the WireGuard tunnels; encrypted traffic does not reach all nodes");
                     POLL_INTERVALS[1]
                 }
             };
@@ -152,7 +188,7 @@ impl Encryption {
     }
 
     /// Continues the tunnels of the agent before this one.
-    async fn take_over(&mut self) {
+    async fn take_over(&mut self, needs: &Needs) {
         let earlier_epochs = self.earlier_epochs();
         let latest: BTreeMap<u8, u64> = earlier_epochs
             .iter()
@@ -160,7 +196,7 @@ impl Encryption {
             .collect();
         for epoch in earlier_epochs {
             let taken = if latest[&turn(epoch)] == epoch {
-                self.create(epoch).await
+                self.create(needs, epoch).await
             } else {
                 let forgotten = fs::remove_file(self.key_file(epoch));
                 forgotten.map_err(ReconcileError::from)
@@ -187,43 +223,74 @@ impl Encryption {
     async fn reconcile(&mut self, needs: Needs) -> Result<Duration, ReconcileError> {
         let mut situation = self.observe(needs).await;
         while let Some(step) = situation.next() {
-            info!(?step, "rotating the keys of encrypted networks");
-            match step {
-                Step::Make(epoch) => self.create(epoch).await?,
-                Step::Remove(epoch) => {
-                    if let Some(device) = self.tunnels.remove(&epoch) {
-                        device.tunnel.remove().await?;
-                    }
-                }
+            info!(?step, "changing the WireGuard keys");
+            if let Step::Remove(old) | Step::Replace { old, .. } = step
+                && let Some(device) = self.tunnels.remove(&old)
+            {
+                device.tunnel.remove().await?;
+            }
+            if let Step::Make(new) | Step::Replace { new, .. } = step {
+                self.create(&situation.needs, new).await?;
             }
             self.publish_keys();
             situation = self.observe(situation.needs).await;
         }
+
         for (epoch, device) in &mut self.tunnels {
+            let port = self.settings.port(&situation.needs, *epoch);
+            if device.port != port {
+                device.tunnel.set_port(port).await?;
+                device.port = port;
+            }
             let remotes = situation.needs.others.iter();
             let remotes: Vec<WireGuardPeer> =
                 remotes.filter_map(|other| remote(other, *epoch)).collect();
             device.tunnel.set_peers(&remotes).await?;
         }
-        let epochs = situation.epoch_by_peer().into_iter();
-        let ifindexes =
-            epochs.filter_map(|(node, epoch)| Some((node, self.tunnels.get(&epoch)?.ifindex)));
-        let ifindex_by_peer: BTreeMap<NodeId, u32> = ifindexes.collect();
-        if self.ifindex_by_peer != ifindex_by_peer {
-            self.plane.encrypt(ifindex_by_peer.clone()).await?;
-            self.ifindex_by_peer = ifindex_by_peer;
+        self.publish_keys();
+
+        if (self.first_handshakes).note(&situation, self.started.elapsed())
+            && let Err(error) = (self.state).save_switched_peers(&self.first_handshakes.peers())
+        {
+            warn!(%error, "cannot store which nodes have switched to WireGuard");
         }
+        let epochs = situation.epoch_by_peer().into_iter();
+        let devices =
+            epochs.filter_map(|(node, epoch)| Some((node, self.tunnels.get(&epoch)?.ifindex)));
+        self.program(devices.collect()).await?;
+
+        self.report(&situation);
+        Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
+    }
+
+    /// Tells the data plane which interface leads to each peer, and which peers have switched.
+    async fn program(&mut self, devices: BTreeMap<NodeId, u32>) -> Result<(), ReconcileError> {
+        let switched = self.first_handshakes.switched(self.started.elapsed());
+        let tunnels = Tunnels { devices, switched };
+        if self.programmed != tunnels {
+            self.plane.encrypt(tunnels.clone()).await?;
+            self.programmed = tunnels;
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, situation: &RotationState) {
         let live = situation.handshakes.iter().map(|(_, node)| node.clone());
         self.live_peers.send_replace(live.collect());
-        let silent = (self.monitor).silent_peers(&situation, self.started.elapsed());
+
+        let Needs { own, others, .. } = &situation.needs;
+        let is_exposed = |peer: &&Peer| self.programmed.transport(own, peer) == Transport::Exposed;
+        let exposed = others.iter().filter(is_exposed).take(HostFindings::MAX);
+        let exposed = exposed.map(|peer| peer.node.clone()).collect();
+        let silent = (self.monitor).silent_peers(situation, self.started.elapsed());
         let stalled = situation
             .stalled_epoch()
             .and_then(|epoch| self.tunnels.get(&epoch));
         self.plane.findings().update(|found| {
+            found.cleartext_peers = exposed;
             found.silent_tunnels = silent;
             found.stalled_tunnel_port = stalled.map(|device| device.port);
         });
-        Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
     }
 
     async fn observe(&mut self, needs: Needs) -> RotationState {
@@ -250,14 +317,15 @@ impl Encryption {
             own: ages.collect(),
             handshakes: handshakes_done,
             period: self.settings.period,
+            lacks_session: !self.has_session,
             is_requested: self.is_asked,
         }
     }
 
-    async fn create(&mut self, epoch: u64) -> Result<(), ReconcileError> {
+    async fn create(&mut self, needs: &Needs, epoch: u64) -> Result<(), ReconcileError> {
         let turn = turn(epoch);
         let settings = &self.settings;
-        let port = settings.port + u16::from(turn);
+        let port = settings.port(needs, epoch);
         let name = format!("{WIREGUARD_PREFIX}{turn}{}", settings.suffix);
         let tunnel = Tunnel::open(&name, port, self.key_file(epoch)).await?;
         let link = self.netlink.link_by_name(&name).await?;

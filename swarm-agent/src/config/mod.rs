@@ -291,16 +291,16 @@ pub(crate) struct Options {
         value_name = "auto|xdp|tc"
     )]
     pub(crate) ingress_hook: IngressHook,
-    /// Hours after which the keys of encrypted networks are replaced
+    /// Hours after which WireGuard's keys are replaced: by default 12 with two tunnel ports, and never
+    /// with one
     #[arg(
         long,
         global = true,
         env = "SWARM_ENCRYPTION_KEY_HOURS",
-        default_value = "12",
         value_name = "HOURS",
         value_parser = |text: &str| count_of("h", text, 1..=8760)
     )]
-    pub(crate) encryption_key_hours: u32,
+    pub(crate) encryption_key_hours: Option<u32>,
     /// Seconds between two comparisons of the eBPF maps with what they should hold; differences are
     /// repaired and logged
     #[arg(
@@ -437,9 +437,9 @@ impl Options {
         Duration::from_hours(self.idle_connection_hours.into())
     }
 
-    /// After what time the keys of encrypted networks are replaced.
-    pub(crate) fn encryption_key_period(&self) -> Duration {
-        Duration::from_hours(self.encryption_key_hours.into())
+    /// After what time WireGuard's keys are replaced, if the operator has said so.
+    pub(crate) fn encryption_key_period(&self) -> Option<Duration> {
+        (self.encryption_key_hours).map(|hours| Duration::from_hours(hours.into()))
     }
 
     /// What distinguishes this agent's interfaces from those of another one on this machine:

@@ -120,6 +120,7 @@ impl HostFacts {
             feature_level: feature_level::CURRENT,
             held_ports: Vec::new(),
             tunnel_keys: Vec::new(),
+            vpn_subnet: String::new(),
             announcements: Announcements::default(),
             addresses: Vec::new(),
             ejections: Vec::new(),

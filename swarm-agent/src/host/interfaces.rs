@@ -258,6 +258,7 @@ mod tests {
             is_port: false,
             is_virtual: false,
             is_veth: false,
+            is_vpn: false,
             vxlan_port: None,
             peer_index: None,
             lower_index: index,
@@ -374,6 +375,7 @@ mod tests {
             framing: Framing::None,
             address: "10.0.0.1".parse().unwrap(),
             prefix_len: 24,
+            is_vpn: false,
         };
         assert!(usable(underlay.clone()).is_ok());
         let narrow = Underlay {

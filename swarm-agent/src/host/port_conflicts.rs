@@ -10,7 +10,7 @@ use swarm_agent_net::{
     netlink::sock_diag::{ListeningPorts, Sockets},
     sysctl,
 };
-use swarm_model::types::{HeldPort, Protocol};
+use swarm_model::types::{HeldPort, Protocol, TunnelKey};
 use swarm_proto::now;
 use tokio::{sync::watch, time::sleep};
 use tracing::{info, warn};
@@ -19,8 +19,10 @@ use tracing::{info, warn};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Watches the ports that processes of this host hold, in the form that is reported to the
-/// managers. It ends when all receivers are dropped.
-pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
+/// managers. It ends when all receivers are dropped. The ports of the node's own `tunnels` are left out.
+pub(crate) async fn follow(
+    tunnels: watch::Receiver<Vec<TunnelKey>>,
+) -> watch::Receiver<Vec<HeldPort>> {
     let (reported, ports) = watch::channel(Vec::new());
     let sockets = match Sockets::open() {
         Ok(sockets) => sockets,
@@ -32,11 +34,11 @@ pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
     let mut reports = HostPortReporter::default();
     // The first message of the node to a manager contains the ports, so they must be known before
     // this function returns.
-    poll(&sockets, &mut reports, &reported).await;
+    poll(&sockets, &tunnels, &mut reports, &reported).await;
     swarm_loops::spawn("port-conflicts", async move {
         while !reported.is_closed() {
             sleep(POLL_INTERVAL).await;
-            poll(&sockets, &mut reports, &reported).await;
+            poll(&sockets, &tunnels, &mut reports, &reported).await;
         }
     });
     ports
@@ -44,11 +46,16 @@ pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
 
 async fn poll(
     sockets: &Sockets,
+    tunnels: &watch::Receiver<Vec<TunnelKey>>,
     reports: &mut HostPortReporter,
     reported: &watch::Sender<Vec<HeldPort>>,
 ) {
     match bound(sockets).await {
-        Ok(bound) => {
+        Ok(mut bound) => {
+            for TunnelKey { port, .. } in tunnels.borrow().iter() {
+                let (port, protocol) = (*port, Protocol::Udp);
+                bound.remove(&HeldPort { port, protocol });
+            }
             if let Some(ports) = reports.observe(&bound, now()) {
                 info!(ports = ports.len(), "ports of this host's processes");
                 reported.send_replace(ports);

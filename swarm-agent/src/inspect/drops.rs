@@ -149,10 +149,10 @@ fn advice(reason: DropReason) -> &'static str {
             "A client sends so many packets to ports without a backend that the replies are rate limited. Stop the sender, or drop its packets in a firewall."
         }
         R::NoTunnel => {
-            "The two nodes have not exchanged WireGuard keys yet. If the number grows, check that both nodes reach a manager, and that WireGuard's two UDP ports are open between them."
+            "The two nodes have not exchanged WireGuard keys yet. If the number grows, check that both nodes reach a manager, and run `swarm-manager network test`."
         }
         R::Cleartext => {
-            "A packet of an encrypted network arrived unencrypted: a node sent it so, or it is spoofed. If the number grows, look for a node with another version."
+            "A packet of an encrypted network, or from across a public one, arrived unencrypted: a node sent it so, or it is spoofed. If the number grows, look for a node with another version."
         }
     }
 }

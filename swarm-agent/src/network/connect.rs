@@ -61,6 +61,9 @@ impl Network {
     /// connected already gets only the differences.
     pub(crate) async fn connect(&self, mut endpoint: Endpoint) -> Result<PathBuf, NetworkError> {
         let mtu = self.register(&endpoint.spec.owner).await?;
+        if self.plane.needs().borrow().lowers_mtu() {
+            endpoint.spec.encrypt_overlays();
+        }
         (endpoint.spec.limit_ipv6(sysctl::has_ipv6(), mtu)).map_err(NetworkError::NoIpv6)?;
         let (owner, wanted) = (&endpoint.spec.owner, sandbox(&endpoint.spec, mtu));
         let former = (self.endpoints.lock().get(owner)).and_then(|known| known.applied.clone());

@@ -173,7 +173,7 @@ impl Network {
             node: node.map_or_default(|node| node.node_id.clone()),
             network,
             interfaces: Vec::new(),
-            secure: BTreeMap::new(),
+            tunnels: swarm_agent_core::network_encryption::Tunnels::default(),
             floating: BTreeMap::new(),
             held: BTreeMap::new(),
             sub_interfaces: Vec::new(),

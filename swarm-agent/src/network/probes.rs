@@ -133,7 +133,7 @@ impl Network {
             let interface = ProbeInterface {
                 address,
                 reaches: (role.counterpart().address(0), PREFIX_LEN),
-                mtu: role.mtu(fixture.mtu),
+                mtu: fixture.mtu_of(role),
                 // Replies of published ports leave by the host's routes.
                 is_routed: role == Role::Client,
             };

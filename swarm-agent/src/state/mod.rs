@@ -10,6 +10,7 @@ mod tasks;
 mod tests;
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     net::{IpAddr, SocketAddr},
     os::unix::fs::PermissionsExt,
@@ -31,6 +32,8 @@ pub(crate) use self::containers::{CONTAINERS_DIRECTORY, ContainerDefinition};
 pub(crate) use self::machine::Machine;
 pub(crate) use self::tasks::{LocalTask, LocalTasks};
 use crate::host::interfaces::Announced;
+
+const SWITCHED_PEERS_FILE: &str = "switched-peers.json";
 
 /// What to do about a lost part of the node's identity, which nothing on this host can rebuild.
 pub(crate) const RECOVERY: &str = "Put a copy of the file back and restart the agent. Without a copy, the node has to leave the swarm, which keeps its volumes, and join again. On the only manager, first save the swarm with `swarm-agent shutdown` and `swarm-manager recover --backup FILE`, and afterwards `swarm-manager restore` it";
@@ -312,6 +315,18 @@ impl StateDir {
         PendingWrite::new(self.root.join("tasks.json"), tasks)
     }
 
+    /// The peers from before the upgrade with which this node no longer exchanges clear text.
+    pub(crate) fn switched_peers(&self) -> Result<BTreeSet<NodeId>, StateError> {
+        let consequence = "nodes from before 0.7.0 get clear text until their next handshake";
+        let peers = self.rebuildable(SWITCHED_PEERS_FILE, consequence)?;
+        Ok(peers.unwrap_or_default())
+    }
+
+    /// Stores [`Self::switched_peers`].
+    pub(crate) fn save_switched_peers(&self, peers: &BTreeSet<NodeId>) -> Result<(), StateError> {
+        write_json(&self.root.join(SWITCHED_PEERS_FILE), peers)
+    }
+
     /// Forgets the swarm: identity, assignments and the manager's data; as much of it as can be
     /// removed.
     pub(crate) fn forget(&self) -> Result<(), StateError> {
@@ -324,6 +339,7 @@ impl StateDir {
             "format.json",
             "format.json.unreadable",
             "node.json",
+            SWITCHED_PEERS_FILE,
             machine::MACHINE_FILE,
             machine::DUPLICATE_FILE,
         ];

@@ -220,7 +220,7 @@ numbered! {
         Checksum = "checksum would be written into the headers",
         /// To a node with which no encrypted tunnel exists yet.
         NoTunnel = "no encrypted tunnel to the node yet",
-        /// A packet of an encrypted network that was not encrypted, or of another one that was.
+        /// A packet that was not encrypted, although its network or its node calls for that.
         Cleartext = "encryption does not match the network",
         /// An IPv6 extension header other than one fragment header.
         ExtensionHeader = "ipv6 extension header is not supported",

@@ -3,7 +3,6 @@
 //!
 //! UDP is not renewed: the slow path keeps its flows alive for the policies and the traffic matrix.
 
-use swarm_abi::maps::is_encrypted;
 use swarm_abi::verdict::Verdict;
 
 use super::entry::{Entry, Tracking};
@@ -51,7 +50,7 @@ fn check_routes(cx: &Context, packet: Packet, entry: &mut Entry) -> Option<()> {
 pub fn route_to_node(cx: &Context, packet: Packet, entry: &mut Entry) -> Option<()> {
     let mut peer = route::to_node(cx, packet, &entry.outer.node).ok()?;
     scratch::copy(&mut entry.route, &peer.route);
-    if is_encrypted(entry.outer.vni) {
+    if entry.route.needs_tunnel(entry.outer.vni) {
         let (node, route) = (&entry.outer.node, &mut entry.route);
         route.use_wireguard(maps::secure_interface(cx, node), node);
     } else {

@@ -4,7 +4,6 @@ use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_abi::Addr;
 use swarm_abi::flow::{self, FiveTuple};
 use swarm_abi::hdr::{EthHdr, TunnelHdr, VxlanHdr, ipproto, ipv4};
-use swarm_abi::maps::is_encrypted;
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::flow_notes::{self, Egress};
@@ -16,6 +15,9 @@ use crate::packet::{Bytes, L3, Packet};
 use crate::rate_limit::Sender;
 use crate::scratch::Context;
 use crate::{config, maps, route};
+
+/// Above the 24 bits of a VNI: the packet takes the tunnel.
+const IN_TUNNEL: u32 = 1 << 24;
 
 /// Whether a frame is VXLAN to this node. Writes its sender into `node` then.
 #[inline(always)]
@@ -78,7 +80,7 @@ pub fn to_node(
     (inner.dst, inner.src) = (*inner_dst, cx.src_mac);
     inner.ether_type_be = ip::ether_type_be(cx.is_v6);
     failover::ask(cx, vni, &mut inner.dst);
-    if is_encrypted(vni) {
+    if route.needs_tunnel(vni) {
         return send_encrypted(cx, packet, vni, node, inner);
     }
     // Growing fails if the packet is inside of a tunnel already.
@@ -119,11 +121,14 @@ fn send_encrypted(
     inner: &EthHdr,
 ) -> Result<(), DropReason> {
     let (ifindex, is_v6) = (maps::secure_interface(cx, node), config::is_underlay_v6());
+    if ifindex == 0 && !maps::is_peer(cx, node) {
+        return Err(DropReason::UnknownPeer);
+    }
     if ifindex == 0 || (packet.grow_for_encapsulation(is_v6).is_err() && !restore_room(cx, packet)?)
     {
         return Err(DropReason::NoTunnel);
     }
-    write_to(cx, packet, vni, node, inner)?;
+    write_to(cx, packet, vni | IN_TUNNEL, node, inner)?;
     flow_notes::egress(cx, Egress::Node, 0);
     // The tunnel finds the node by its address.
     let mut next_hop_be = [0; 4];
@@ -132,6 +137,7 @@ fn send_encrypted(
     Ok(())
 }
 
+/// `vni` may have [`IN_TUNNEL`].
 #[global(write_outer_headers)]
 fn write_to(
     cx: &Context,
@@ -140,11 +146,12 @@ fn write_to(
     node: &Addr,
     inner: &EthHdr,
 ) -> Result<(), DropReason> {
-    let src = if is_encrypted(vni) {
-        config::announced_addr()
-    } else {
+    let src = if vni & IN_TUNNEL == 0 {
         config::node_addr()
+    } else {
+        config::announced_addr()
     };
+    let vni = vni & !IN_TUNNEL;
     write_headers(cx, packet, [&src, node], (vni, outer_sport_be(cx)), inner)
 }
 

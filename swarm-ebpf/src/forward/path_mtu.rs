@@ -6,7 +6,6 @@
 
 use swarm_abi::Addr;
 use swarm_abi::hdr::{ENCAP_LEN, WIREGUARD_LEN, icmp, ipproto, ipv6};
-use swarm_abi::maps::is_encrypted;
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::global::{Outcome, global};
@@ -26,9 +25,9 @@ pub const ALWAYS_FITS: u16 = MIN_MTU as u16 - ENCAP_LEN as u16 - WIREGUARD_LEN a
 /// Length of the longest inner packet of a network that reaches a node.
 #[global]
 pub fn inner_mtu(cx: &Context, packet: Packet, vni: u32, node: &Addr) -> Result<u32, DropReason> {
-    let mtu = route::to_node(cx, packet, node)?.route.mtu;
-    let encryption = if is_encrypted(vni) { WIREGUARD_LEN } else { 0 };
-    Ok(mtu.max(min_mtu()) - ip::encap_len() as u32 - encryption)
+    let route = &route::to_node(cx, packet, node)?.route;
+    let encryption = u32::from(route.needs_tunnel(vni)) * WIREGUARD_LEN;
+    Ok(route.mtu.max(min_mtu()) - ip::encap_len() as u32 - encryption)
 }
 
 /// The smallest path MTU between nodes. Every link of IPv6 has more than [`MIN_MTU`].

@@ -4,8 +4,8 @@ use aya_ebpf::btf_maps::lpm_trie::Key;
 use swarm_abi::Addr;
 use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_abi::maps::{
-    MemberKey, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, ServiceKey, ServiceValue,
-    SourceKey,
+    MemberKey, NIC_WIREGUARD, NicKey, NicValue, PEER_ENCRYPTED, PeerKey, PeerValue, ServiceKey,
+    ServiceValue, SourceKey,
 };
 
 use crate::global::global;
@@ -78,6 +78,12 @@ fn peer(cx: &Context, node: &Addr) -> Option<&'static PeerValue> {
 #[global]
 pub fn secure_interface(cx: &Context, node: &Addr) -> u32 {
     peer(cx, node).map_or(0, |peer| peer.secure_ifindex)
+}
+
+/// [`PeerValue::flags`] of another node. Nothing goes in clear text to one that has left the table.
+#[global]
+pub fn peer_flags(cx: &Context, node: &Addr) -> u32 {
+    peer(cx, node).map_or(PEER_ENCRYPTED, |peer| peer.flags)
 }
 
 /// Whether VXLAN packets from this address are accepted.

@@ -24,7 +24,8 @@ pub(crate) use self::endpoints::{
 };
 pub(crate) use self::hash::{insert_lru, on_stack, read};
 pub(crate) use self::lookup::{
-    is_on_list, is_peer, is_wireguard, member, nic, secure_interface, service_at, source,
+    is_on_list, is_peer, is_wireguard, member, nic, peer_flags, secure_interface, service_at,
+    source,
 };
 pub(crate) use self::moment::begin_packet;
 pub(crate) use self::nodes::{node, node_entry, node_port};

@@ -47,10 +47,17 @@ pub fn check_decapsulated(
     Ok(())
 }
 
-/// Packets of encrypted networks, and only those, arrive through WireGuard.
-#[inline(always)]
-pub fn check_encryption(cx: &Context, vni: u32, ifindex: u32) -> Result<(), DropReason> {
-    if is_encrypted(vni) != maps::is_wireguard(cx, ifindex) {
+/// The packets of encrypted networks arrive through WireGuard, and so do all of a node across a public
+/// network.
+#[global]
+pub fn check_encryption(
+    cx: &Context,
+    packet: Packet,
+    vni: u32,
+    node: &Addr,
+) -> Result<(), DropReason> {
+    let refuses_cleartext = route::to_node(cx, packet, node)?.route.refuses_cleartext();
+    if (refuses_cleartext || is_encrypted(vni)) && !maps::is_wireguard(cx, packet.ifindex()) {
         return Err(DropReason::Cleartext);
     }
     Ok(())

@@ -14,7 +14,7 @@ use core::ffi::c_void;
 use swarm_abi::Addr;
 use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::{EthHdr, WIREGUARD_LEN, ipproto};
-use swarm_abi::maps::{LocalAddressKey, NicKey};
+use swarm_abi::maps::{LocalAddressKey, NicKey, PEER_ENCRYPTED, PEER_NO_CLEARTEXT, is_encrypted};
 use swarm_abi::verdict::DropReason;
 
 use super::ipsec;
@@ -84,6 +84,24 @@ impl Route {
         if is_selected {
             self.mtu = self.mtu.saturating_sub(ipsec::OVERHEAD);
         }
+    }
+
+    /// Whether the packets of a network take the tunnel to the node of this route.
+    #[inline(always)]
+    pub fn needs_tunnel(&self, vni: u32) -> bool {
+        self.is_encrypted() || is_encrypted(vni)
+    }
+
+    /// Whether those of every network do.
+    #[inline(always)]
+    pub fn is_encrypted(&self) -> bool {
+        u32::from(self.peer_flags) & PEER_ENCRYPTED != 0
+    }
+
+    /// Whether only the tunnel may bring the VXLAN of that node.
+    #[inline(always)]
+    pub fn refuses_cleartext(&self) -> bool {
+        u32::from(self.peer_flags) & PEER_NO_CLEARTEXT != 0
     }
 
     /// Makes the route to a node one through its encrypted tunnel, which finds the node by its address.

@@ -122,6 +122,7 @@ fn complete(cx: &Context, node: &Addr, route: &mut Route) {
     // that shorten the tunnel itself.
     (route.mtu, route.is_in_use) = (fib::mtu_of(cx, route.ifindex), false);
     route.set_ipsec(ipsec::selects_vxlan_to(cx, node));
+    route.peer_flags = maps::peer_flags(cx, node) as u8;
     route.mtu = route.mtu.min(reported_mtu(cx, node));
 }
 

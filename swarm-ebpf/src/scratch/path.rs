@@ -78,4 +78,6 @@ pub struct Route {
     /// Whether the kernel has sent a packet to the next hop since the lookup. It checks only
     /// neighbours that it knows to be in use.
     pub is_in_use: bool,
+    /// The lowest byte of the flags of the node to which the route leads.
+    pub peer_flags: u8,
 }

@@ -2,7 +2,7 @@
 # The hosts in the guest of `cargo xtask bench ipvs`. xtask calls `start` once, then `measure` for each figure.
 #
 # The sets of hosts are plain, ipvs, docker and ours. Each has a client and two nodes, joined by veth pairs:
-#   SET0 192.0.2.9 -- 192.0.2.1 SET1 198.51.100.1 -- 198.51.100.2 SET2
+#   SET0 192.0.2.9 -- 192.0.2.1 SET1 192.168.100.1 -- 192.168.100.2 SET2
 # The network namespace of a service's only task is SET-NAME, and its addresses are in /run/SET-NAME.{ip,vip}.
 # The guest's clock skips idle time, so a sleep costs only what the daemons do meanwhile.
 set -eEu
@@ -67,9 +67,9 @@ hosts() {
         mkdir -p "/hosts/$host"/{run,state,bpf}
     done
     batch "${1}1" 'link set lo up' "link add eth0 up type veth peer eth0 netns ${1}2" "link add eth1 up type veth peer eth0 netns ${1}0" \
-        'addr add 198.51.100.1/24 dev eth0' 'addr add 192.0.2.1/24 dev eth1' 'route add default via 192.0.2.9'
-    batch "${1}2" 'link set lo up' 'link set eth0 up' 'addr add 198.51.100.2/24 dev eth0' 'route add default via 198.51.100.1'
-    batch "${1}0" 'link set lo up' 'link set eth0 up' 'addr add 192.0.2.9/24 dev eth0' 'route add 198.51.100.0/24 via 192.0.2.1'
+        'addr add 192.168.100.1/24 dev eth0' 'addr add 192.0.2.1/24 dev eth1' 'route add default via 192.0.2.9'
+    batch "${1}2" 'link set lo up' 'link set eth0 up' 'addr add 192.168.100.2/24 dev eth0' 'route add default via 192.168.100.1'
+    batch "${1}0" 'link set lo up' 'link set eth0 up' 'addr add 192.0.2.9/24 dev eth0' 'route add 192.168.100.0/24 via 192.0.2.1'
     # Every set is counted with the controllers of a container, whose accounting costs instructions.
     mkdir "$cgroups/$1"{1,2}
     for cgroup in $cgroups "$cgroups/${1}1"; do
@@ -83,7 +83,7 @@ start_plain() { at plain1 sysctl -qw net.ipv4.ip_forward=1; }
 start_ipvs() {
     for node in 1 2; do
         batch ipvs$node 'link add br0 mtu 1450 up type bridge forward_delay 0' \
-            "link add vx0 mtu 1450 master br0 up type vxlan id 4097 dstport 4789 local 198.51.100.$node remote 198.51.100.$((3 - node))"
+            "link add vx0 mtu 1450 master br0 up type vxlan id 4097 dstport 4789 local 192.168.100.$node remote 192.168.100.$((3 - node))"
         at ipvs$node sysctl -qw net.ipv4.ip_forward=1 net.bridge.bridge-nf-call-iptables=0
     done
     ip -n ipvs1 addr add 10.1.0.254/24 dev br0
@@ -135,8 +135,8 @@ swarm() {
         await test -S "/hosts/$host/run/swarm.sock"
         tar -cC /usr/bin swarm-count | client "$host" import - count:1 >/dev/null
     done
-    client "${1}1" swarm init --advertise-addr 198.51.100.1 --dispatcher-heartbeat 1h >/dev/null
-    client "${1}2" swarm join --advertise-addr 198.51.100.2 --token "$(client "${1}1" swarm join-token -q worker)" 198.51.100.1:2377
+    client "${1}1" swarm init --advertise-addr 192.168.100.1 --dispatcher-heartbeat 1h >/dev/null
+    client "${1}2" swarm join --advertise-addr 192.168.100.2 --token "$(client "${1}1" swarm join-token -q worker)" 192.168.100.1:2377
     client "${1}1" network create -d overlay --subnet 10.1.0.0/24 net >/dev/null
     service "$1" client 1 --network net
     service "$1" near 1 --network net -p 8080:7000
@@ -194,17 +194,17 @@ add_service() {
 join_segment() {
     modprobe macvlan
     batch "${1}2" "link add segment link eth0 netns ${1}0 type macvlan" "link add eth1 up type veth peer eth1 netns ${1}0" \
-        'addr add 203.0.113.2/24 dev eth1' 'route add 198.51.100.9 via 203.0.113.9'
-    batch "${1}0" 'link set eth1 up' 'addr add 203.0.113.9/24 dev eth1' 'link set segment up' 'addr add 198.51.100.9 peer 198.51.100.1 dev segment'
+        'addr add 203.0.113.2/24 dev eth1' 'route add 192.168.100.9 via 203.0.113.9'
+    batch "${1}0" 'link set eth1 up' 'addr add 203.0.113.9/24 dev eth1' 'link set segment up' 'addr add 192.168.100.9 peer 192.168.100.1 dev segment'
     # A reply through the ingress node is lost, so the count fails unless DSR is in effect.
-    ip -n "${1}1" neigh add 198.51.100.9 lladdr 02:00:00:00:00:01 dev eth0
+    ip -n "${1}1" neigh add 192.168.100.9 lladdr 02:00:00:00:00:01 dev eth0
 }
 
 # ends SET PATH: the client's namespace, the server's, and the destination: an address and port, or the server's `ip` or `vip`.
 ends() {
     case ${2%-frames} in
-    pair) echo "${1}1 ${1}2 198.51.100.2:7000" ;;
-    router) echo "${1}0 ${1}2 198.51.100.2:7000" ;;
+    pair) echo "${1}1 ${1}2 192.168.100.2:7000" ;;
+    router) echo "${1}0 ${1}2 192.168.100.2:7000" ;;
     task) echo "$1-client $1-far ip" ;;
     vip) echo "$1-client $1-far vip" ;;
     vip-local) echo "$1-client $1-near vip" ;;
@@ -212,7 +212,7 @@ ends() {
     mesh-local) echo "${1}0 $1-near 192.0.2.1:8080" ;;
     mesh-remote) echo "${1}0 $1-far 192.0.2.1:8081" ;;
     mesh-udp) echo "${1}0 $1-udp 192.0.2.1:8082" ;;
-    mesh-dsr) echo "${1}0 $1-dsr 198.51.100.1:8083" ;;
+    mesh-dsr) echo "${1}0 $1-dsr 192.168.100.1:8083" ;;
     outbound) echo "$1-client ${1}0 192.0.2.9:7000" ;;
     encrypted) echo "$1-encrypted1 $1-encrypted2 vip" ;;
     esac

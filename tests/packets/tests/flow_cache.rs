@@ -1,7 +1,7 @@
 //! The flow cache over time: from a connection's handshake on, and through its silences.
 
 use swarm_abi::Addr;
-use swarm_abi::maps::{ENCRYPTED, EndpointValue, PeerKey, PeerValue, names};
+use swarm_abi::maps::{ENCRYPTED, EndpointValue, PEER_PORT_SHIFT, PeerKey, PeerValue, names};
 use swarm_abi::verdict::Program;
 use swarm_ebpf::maps::tables::{ENDPOINTS, INTERFACES};
 use swarm_fake_kernel::kernel::{self, Redirect, Socket};
@@ -223,7 +223,7 @@ fn run(cluster: &mut Cluster, program: Program, ifindex: u32, packet: Ip) -> (Ou
 }
 
 fn set_tunnel(cluster: &mut Cluster, secure_ifindex: u32) {
-    let (node, flags) = (Addr::v4(NODE_B), 0);
+    let (node, flags) = (Addr::v4(NODE_B), 7946 << PEER_PORT_SHIFT);
     cluster.nodes[0]
         .put(
             names::PEERS,
@@ -295,7 +295,7 @@ fn a_datagram_of_the_tunnel_costs_one_lookup_and_others_between_its_ports_are_tr
         config
     });
     set_tunnel(&mut cluster, 60);
-    let from = |src| ip(src, NODE_A, Body::Udp(4791, 4790));
+    let from = |src| ip(src, NODE_A, Body::Udp(7946, 7946));
     let (outcome, lookups) = run(
         &mut cluster,
         Program::UnderlayIngress,
@@ -305,7 +305,7 @@ fn a_datagram_of_the_tunnel_costs_one_lookup_and_others_between_its_ports_are_tr
     assert_eq!((outcome.action, lookups), (-1, 1));
     cluster.send(
         Party::Task(0),
-        &ip(ONE, CLIENT, Body::Udp(4790, 4791)).bytes(),
+        &ip(ONE, CLIENT, Body::Udp(7946, 7946)).bytes(),
     );
     let reply = cluster.send(Party::Outside(CLIENT), &from(CLIENT).bytes());
     assert!(

@@ -28,6 +28,8 @@ pub struct ProbeRequest {
     pub number: u16,
     /// Whether the node takes part in [`ProbePath::Encrypted`].
     pub encrypts: bool,
+    /// Whether some nodes of the test encrypt every network, so that tasks have the lower MTU.
+    pub has_public_pairs: bool,
     /// The published port of [`ProbePath::Mesh`]; `None` leaves that path out.
     pub mesh_port: Option<u16>,
     /// The nodes that it probes. They probe it, too.

@@ -328,8 +328,12 @@ pub struct Peer {
     pub data_path_addr: IpAddr,
     /// The feature level of its agent, as of its last session.
     pub feature_level: FeatureLevel,
-    /// With which to encrypt what is sent to it on encrypted networks.
+    /// With which to encrypt what is sent to it.
     pub tunnel_keys: Vec<TunnelKey>,
+    /// See [`crate::types::Cluster::tunnel_port`].
+    pub tunnel_port: Option<u16>,
+    /// Decides whether every network is encrypted on the way to it.
+    pub exposure: crate::exposure::Exposure,
     /// The multicast groups and floating addresses of its containers.
     pub announcements: Announcements,
     /// All addresses at which other machines reach it.
@@ -357,6 +361,8 @@ impl Default for Peer {
             data_path_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             feature_level: FeatureLevel::default(),
             tunnel_keys: Vec::new(),
+            tunnel_port: None,
+            exposure: crate::exposure::Exposure::default(),
             announcements: Announcements::default(),
             addresses: Vec::new(),
             protected_ports: Vec::new(),

@@ -135,6 +135,14 @@ impl Assignments {
         self.get(&AssignmentKey::Service(id.clone()))?.service()
     }
 
+    /// This node, as the others see it.
+    pub fn this_node(&self) -> Option<&Peer> {
+        let Assignment::ThisNode(own) = self.get(&AssignmentKey::ThisNode)? else {
+            return None;
+        };
+        Some(own)
+    }
+
     /// One other node.
     pub fn peer(&self, id: &NodeId) -> Option<&Peer> {
         let Assignment::Peer(peer) = self.get(&AssignmentKey::Peer(id.clone()))? else {

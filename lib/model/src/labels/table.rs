@@ -12,7 +12,7 @@ use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Task,
 use super::{
     backup, cron, ingress_address, node_wait, policy, rebalance, sleep, start, traffic, volume,
 };
-use crate::{devices, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
+use crate::{devices, exposure, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
 
 /// The engine label that says where packets to published ports are forwarded.
 pub const INGRESS_HOOK: &str = "swarm.ingress-hook";
@@ -446,6 +446,22 @@ pub const LABELS: &[Label] = &[
         effect: "New overlay networks are encrypted unless their option `encrypted` says \
             otherwise.",
         instead: "use network create --opt encrypted, or swarm update --encrypted-networks",
+        ..PLAIN
+    },
+    Label {
+        name: exposure::TRUSTED,
+        of: &[Swarm],
+        value: Some(("subnets", |labels| exposure::trusted(labels).map(drop))),
+        effect: "Within each, nodes with [public addresses](../operate/public-addresses.md) do not encrypt.",
+        instead: "use swarm update --trusted-subnets",
+        ..PLAIN
+    },
+    Label {
+        name: exposure::TUNNEL_PORT,
+        of: &[Swarm],
+        value: Some(("a port", |labels| exposure::tunnel_port(labels).map(drop))),
+        effect: "Changes the UDP port of WireGuard.",
+        instead: "use swarm update --tunnel-port",
         ..PLAIN
     },
     Label {

@@ -35,6 +35,14 @@ pub const MIN_UNDERLAY_MTU: u32 = 682;
 /// Default UDP port of the overlay's data path (RFC 7348 section 8).
 pub const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 
+/// The UDP ports of a swarm's tunnels: its stored one, or else the two after the data path's.
+pub fn tunnel_ports(stored: Option<u16>, data_path_port: u16) -> Vec<u16> {
+    match stored {
+        Some(port) => [port].into(),
+        None => [1, 2].map(|it| data_path_port.saturating_add(it)).into(),
+    }
+}
+
 /// The cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -65,6 +73,12 @@ pub struct Cluster {
     pub subnet_size: u8,
     /// UDP port of the data path on every node.
     pub data_path_port: u16,
+    /// UDP port of the WireGuard tunnels. A swarm from before 0.7.0 has none until one is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tunnel_port: Option<u16>,
+    /// When an upgrade has turned on the encryption between public addresses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypts_since: Option<crate::time::Timestamp>,
     /// Where the next search for a free VNI starts; freed numbers are used again only after the
     /// cursor wraps.
     pub next_vni: u32,
@@ -81,6 +95,16 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// The UDP ports of the WireGuard tunnels.
+    pub fn tunnel_ports(&self) -> Vec<u16> {
+        tunnel_ports(self.tunnel_port, self.data_path_port)
+    }
+
+    /// The UDP ports that the nodes use among themselves.
+    pub fn udp_ports(&self) -> Vec<u16> {
+        [&[self.data_path_port], &self.tunnel_ports()[..]].concat()
+    }
+
     /// The recovery that is under way.
     pub fn recovery(&self) -> Option<&Recovery> {
         self.backups.as_ref()?.recovery.as_ref()
@@ -103,6 +127,8 @@ impl Default for Cluster {
             default_address_pools: Vec::new(),
             subnet_size: DEFAULT_SUBNET_SIZE,
             data_path_port: DEFAULT_DATA_PATH_PORT,
+            tunnel_port: None,
+            encrypts_since: None,
             next_vni: FIRST_VNI,
             next_dynamic_port: FIRST_DYNAMIC_PORT,
             feature_level: FeatureLevel::default(),

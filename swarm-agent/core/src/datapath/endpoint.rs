@@ -137,6 +137,13 @@ impl EndpointSpec {
         of_family.collect()
     }
 
+    /// Leaves room for WireGuard on every overlay network.
+    pub fn encrypt_overlays(&mut self) {
+        for interface in &mut self.interfaces {
+            interface.is_encrypted |= interface.network.is_some();
+        }
+    }
+
     /// Takes IPv6 from the interfaces that cannot have it, on a host whose containers have `mtu`.
     /// Fails, with the reason, if one would be left without an address.
     pub fn limit_ipv6(&mut self, has_kernel_support: bool, mtu: u32) -> Result<(), &'static str> {

@@ -13,7 +13,7 @@ use swarm_model::{
 };
 
 use super::HostRules;
-use crate::host_firewall::Firewall;
+use crate::{host_firewall::Firewall, network_encryption::Tunnels};
 
 /// The addresses and interfaces of this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,8 +24,8 @@ pub struct LocalFacts {
     pub network: HostNetwork,
     /// Veths whose host side carries the task program.
     pub interfaces: Vec<LocalInterface>,
-    /// The interface that encrypts what is sent to each other node.
-    pub secure: BTreeMap<NodeId, u32>,
+    /// The WireGuard tunnels to other nodes.
+    pub tunnels: Tunnels,
     /// The only sources that reach published ports on this node. `None`: every source that their
     /// services allow.
     pub allowed_sources: Option<Vec<IpNet>>,

@@ -30,8 +30,8 @@ use swarm_abi::{
     allow_list::{AllowedKey, AllowedValue, SUB_INTERFACES},
     maps::{
         ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, EndpointKey, LocalAddressKey,
-        LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FEATURES,
-        PEER_UNKNOWN, PeerKey, PeerValue,
+        LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_ENCRYPTED,
+        PEER_FEATURES, PEER_NO_CLEARTEXT, PEER_PORT_SHIFT, PEER_UNKNOWN, PeerKey, PeerValue,
     },
 };
 use swarm_model::{
@@ -60,6 +60,7 @@ use super::{
     standalone_plan,
     view::{View, is_same_task},
 };
+use crate::network_encryption::Transport;
 
 /// Computes the desired content of the node's maps from nothing.
 pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
@@ -115,7 +116,7 @@ impl Planner {
         &self.domain_rules
     }
 
-    /// Names a port that the host's firewall closes for more clients than it would under dockerd.
+    /// Names the ports that the host's firewall closes for more clients than it would under dockerd.
     pub fn firewall_warning(&self) -> Option<&str> {
         self.firewall_warning.as_deref()
     }
@@ -293,12 +294,22 @@ fn endpoint_changes<'a>(
 }
 
 fn peers(view: &View<'_>, maps: &mut DesiredMaps) {
+    let (tunnels, unknown) = (&view.facts.tunnels, Peer::default());
+    let own = view.assignments.this_node().unwrap_or(&unknown);
     for peer in view.peers.values() {
+        let encryption = match tunnels.transport(own, peer) {
+            Transport::Private | Transport::Exposed => 0,
+            Transport::Switching => PEER_ENCRYPTED,
+            Transport::Encrypted => PEER_ENCRYPTED | PEER_NO_CLEARTEXT,
+        };
+        let device = tunnels.devices.get(&peer.node);
+        let key = peer.tunnel_keys.last().filter(|_| device.is_some());
+        let port = key.map_or(0, |key| key.port);
+
         let node = Addr::from(peer.data_path_addr);
-        let secure = view.facts.secure.get(&peer.node);
         let value = PeerValue {
-            flags: PEER_FEATURES,
-            secure_ifindex: secure.copied().unwrap_or_default(),
+            flags: PEER_FEATURES | encryption | u32::from(port) << PEER_PORT_SHIFT,
+            secure_ifindex: device.copied().unwrap_or_default(),
         };
         maps.peers.insert(PeerKey { node }, value);
     }

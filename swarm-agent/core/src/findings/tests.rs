@@ -216,6 +216,7 @@ fn a_tunnel_is_silent_after_half_a_minute_with_a_key_and_without_a_handshake() {
         ..Peer::default()
     };
     let mut state = crate::network_encryption::RotationState::default();
+    state.needs.has_network = true;
     state.needs.others = [peer("keyed", 1), peer("plain", 0)].into();
     state.own = [(0, Duration::ZERO), (1, Duration::ZERO)].into();
     let mut monitor = TunnelMonitor::default();

@@ -18,9 +18,10 @@ impl TunnelMonitor {
     /// Returns the peers without a handshake in any epoch. `now` is of a monotonic clock.
     pub fn silent_peers(&mut self, state: &RotationState, now: Duration) -> Vec<NodeId> {
         let is_silent = |peer: &&Peer| {
-            let is_live = |epoch: &u64| state.handshakes.contains(&(*epoch, peer.node.clone()));
             let mut keys = peer.tunnel_keys.iter();
-            keys.any(|it| state.own.contains_key(&it.epoch)) && !state.own.keys().any(is_live)
+            state.needs.has_network
+                && keys.any(|it| state.own.contains_key(&it.epoch))
+                && !state.has_handshake(&peer.node)
         };
         let since = |peer: &Peer| (peer.node.clone(), *self.0.get(&peer.node).unwrap_or(&now));
         self.0 = state

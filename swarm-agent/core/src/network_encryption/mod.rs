@@ -1,9 +1,9 @@
-//! WireGuard key rotation for encrypted networks: a node's keys, and which one it uses with each
-//! peer.
+//! A node's WireGuard keys, and which one it uses with each peer. `pairs` says what takes the tunnels.
 //!
-//! A node with tasks on an encrypted network has a WireGuard interface with a key of its own. All
-//! nodes change to new keys together, step by step. Each set of keys is an *epoch* with an
-//! interface of its own on every node, which peers only with the others of the same epoch:
+//! A node with tasks on an encrypted network, or with a peer across a public network, has a WireGuard
+//! interface with a key of its own. All nodes change to new keys together. Each set of keys is an
+//! *epoch* with an interface of its own on every node, which peers only with the others of the same
+//! epoch. A swarm whose tunnels have two ports does that step by step:
 //!
 //! ```text
 //!   this node's key is old, or another node has one of a later epoch ─► an interface for that epoch, beside the present one
@@ -13,6 +13,11 @@
 //!
 //! So no packet reaches a node that lacks its key, and no manager has to lead the change. The next
 //! change begins when this one has ended.
+//!
+//! With one port the new interface replaces the old one, which interrupts the tunnels until the managers
+//! have distributed the keys. So that happens only on request. WireGuard renews its session keys anyway.
+
+mod pairs;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -27,6 +32,10 @@ use swarm_model::{
     types::Attachment,
 };
 
+pub use self::pairs::{FirstHandshakes, Transport, Tunnels};
+
+/// After what time a swarm with two ports replaces its keys, unless the operator says otherwise.
+const DEFAULT_PERIOD: Duration = Duration::from_hours(12);
 /// How long the earlier interface stays at least, if others have one: packets may still be in
 /// flight.
 const LINGER: Duration = Duration::from_secs(10);
@@ -41,7 +50,9 @@ const MAX_EPOCH_LEAD: u64 = 10_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
     /// Whether the node is on an encrypted network.
-    pub is_needed: bool,
+    pub has_network: bool,
+    /// The node itself.
+    pub own: Peer,
     /// The other nodes.
     pub others: Vec<Peer>,
 }
@@ -54,13 +65,13 @@ impl Needs {
             match assignment {
                 Assignment::Network(network) => {
                     let vni = network.allocation.map_or(0, |allocation| allocation.vni);
-                    needs.is_needed |= is_encrypted(vni);
+                    needs.has_network |= is_encrypted(vni);
                 }
                 Assignment::Peer(peer) => needs.others.push(peer.clone()),
+                Assignment::ThisNode(own) => needs.own = own.clone(),
                 Assignment::Task(_)
                 | Assignment::Endpoint(_)
                 | Assignment::Service(_)
-                | Assignment::ThisNode(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
@@ -70,6 +81,19 @@ impl Needs {
             }
         }
         needs
+    }
+
+    /// Whether the node's containers leave room for a tunnel on every overlay network. Those of a public
+    /// node do so before its first peer joins.
+    pub fn lowers_mtu(&self) -> bool {
+        let own = &self.own.exposure;
+        let mut ends = self.others.iter().chain([&self.own]);
+        ends.any(|end| own.needs_tunnel(&end.exposure))
+    }
+
+    fn is_needed(&self) -> bool {
+        let mut others = self.others.iter();
+        self.has_network || others.any(|peer| self.own.exposure.needs_tunnel(&peer.exposure))
     }
 }
 
@@ -101,6 +125,8 @@ pub enum Step {
     Make(u64),
     /// Removes the interface of an epoch.
     Remove(u64),
+    /// Takes both steps at once.
+    Replace { old: u64, new: u64 },
 }
 
 /// The state from which a node decides.
@@ -112,8 +138,10 @@ pub struct RotationState {
     pub own: BTreeMap<u64, Duration>,
     /// The peers that have completed a handshake, by epoch.
     pub handshakes: BTreeSet<(u64, NodeId)>,
-    /// After what time keys are replaced.
-    pub period: Duration,
+    /// After what time keys are replaced, if the operator has said so.
+    pub period: Option<Duration>,
+    /// Whether the node has no session, so that its peers would not learn of a new key.
+    pub lacks_session: bool,
     /// Whether an operator wants new keys.
     pub is_requested: bool,
 }
@@ -127,13 +155,17 @@ impl RotationState {
     /// The next step; `None` if everything is as it should be.
     pub fn next(&self) -> Option<Step> {
         let oldest = self.own.keys().next().copied();
-        if !self.needs.is_needed {
+        if !self.needs.is_needed() {
             return oldest.map(Step::Remove);
         }
         let Some((newest, age)) = self.own.last_key_value() else {
             return Some(Step::Make(self.peer_epochs().last().copied().unwrap_or(1)));
         };
-        if let Some(earlier) = oldest.filter(|oldest| oldest != newest) {
+        let earlier = oldest.filter(|oldest| oldest != newest);
+        if self.needs.own.tunnel_port.is_some() {
+            return (earlier.map(Step::Remove)).or_else(|| self.replacement(*newest, *age));
+        }
+        if let Some(earlier) = earlier {
             let peer_epochs = self.peer_epochs();
             // Peers may have left the earlier epoch without learning of this node's newest.
             let is_alone = !peer_epochs.contains(newest) && peer_epochs.last() > Some(newest);
@@ -141,7 +173,7 @@ impl RotationState {
             let over = over.or_else(|| is_alone.then_some(*newest));
             return over.map(Step::Remove);
         }
-        let is_due = self.is_requested || *age >= self.period;
+        let is_due = self.is_requested || *age >= self.period.unwrap_or(DEFAULT_PERIOD);
         let peer_epochs = self.peer_epochs().into_iter().find(|epoch| epoch > newest);
         let wanted = peer_epochs.or_else(|| is_due.then(|| newest.saturating_add(1)))?;
         // A node that has missed a change has its only interface where the next one belongs.
@@ -151,6 +183,19 @@ impl RotationState {
         } else {
             Step::Remove(*newest)
         })
+    }
+
+    /// The step of a node whose tunnels have one port.
+    fn replacement(&self, old: u64, age: Duration) -> Option<Step> {
+        let is_due = self.is_requested || self.period.is_some_and(|period| age >= period);
+        let later = self.peer_epochs().pop_last().filter(|epoch| *epoch > old);
+        let new = later.or_else(|| is_due.then(|| old.saturating_add(1)))?;
+        (!self.lacks_session).then_some(Step::Replace { old, new })
+    }
+
+    /// Whether a peer has completed a handshake in any epoch.
+    pub fn has_handshake(&self, node: &NodeId) -> bool {
+        (self.own.keys()).any(|epoch| self.handshakes.contains(&(*epoch, node.clone())))
     }
 
     /// Whether frequent polling can stop.

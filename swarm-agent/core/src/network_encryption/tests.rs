@@ -31,7 +31,8 @@ fn situation(own: &[(u64, u64)], others: &[&[u64]], handshakes: &[(u64, char)]) 
     let others = names.iter().zip(others);
     RotationState {
         needs: Needs {
-            is_needed: true,
+            has_network: true,
+            own: Peer::default(),
             others: others.map(|(name, epochs)| other(*name, epochs)).collect(),
         },
         own: own
@@ -42,7 +43,8 @@ fn situation(own: &[(u64, u64)], others: &[&[u64]], handshakes: &[(u64, char)]) 
             .iter()
             .map(|(epoch, name)| (*epoch, id(*name)))
             .collect(),
-        period: PERIOD,
+        period: None,
+        lacks_session: false,
         is_requested: false,
     }
 }
@@ -80,6 +82,50 @@ fn a_key_is_made_when_it_is_needed_or_old_or_another_node_has_a_later_one() {
         ("others have changed", later, Some(Step::Make(9))),
         ("a broken node is ignored", broken, None),
     ]);
+}
+
+#[test]
+fn with_one_port_a_key_is_replaced_only_on_request_and_with_a_session() {
+    let with = |own: &[(u64, u64)], others: &[&[u64]], change: fn(&mut RotationState)| {
+        let mut state = situation(own, others, &[]);
+        state.needs.own.tunnel_port = Some(7946);
+        change(&mut state);
+        state
+    };
+    let old = |change| with(&[(8, DAY)], &[&[8]], change);
+    let replaced = |new| Some(Step::Replace { old: 8, new });
+
+    decides([
+        ("old", old(|_| {}), None),
+        ("asked", old(|it| it.is_requested = true), replaced(9)),
+        ("a period", old(|it| it.period = Some(PERIOD)), replaced(9)),
+        (
+            "no session",
+            old(|it| (it.is_requested, it.lacks_session) = (true, true)),
+            None,
+        ),
+        (
+            "others have changed",
+            with(&[(8, 1)], &[&[9], &[10]], |_| {}),
+            replaced(10),
+        ),
+        (
+            "it had two ports",
+            with(&[(7, DAY), (8, 1)], &[&[7, 8]], |_| {}),
+            Some(Step::Remove(7)),
+        ),
+    ]);
+}
+
+#[test]
+fn a_node_needs_a_key_for_a_public_peer_and_a_private_swarm_none() {
+    let mut state = situation(&[], &[&[]], &[]);
+    state.needs.has_network = false;
+    assert_eq!((state.next(), state.needs.lowers_mtu()), (None, false));
+
+    state.needs.others[0].exposure.is_public = true;
+    assert_eq!(state.next(), Some(Step::Make(1)));
+    assert!(state.needs.lowers_mtu());
 }
 
 #[test]
@@ -170,7 +216,8 @@ impl Swarm {
         let handshakes = pairs.filter(|(epoch, other)| has_handshake(epoch, *other));
         RotationState {
             needs: Needs {
-                is_needed: true,
+                has_network: true,
+                own: Peer::default(),
                 others: others
                     .clone()
                     .map(|at| other(names[at], &self.known_epochs[node][at]))
@@ -183,7 +230,8 @@ impl Swarm {
             handshakes: handshakes
                 .map(|(epoch, other)| (epoch, id(names[other])))
                 .collect(),
-            period: PERIOD,
+            period: None,
+            lacks_session: false,
             is_requested: self.is_requested[node],
         }
     }
@@ -199,6 +247,7 @@ impl Swarm {
                 self.is_requested[node] = false;
             }
             Some(Step::Remove(epoch)) => assert!(self.own[node].remove(&epoch).is_some()),
+            Some(Step::Replace { .. }) => panic!("these nodes have two ports"),
             None => {}
         }
         step.is_some()

@@ -77,14 +77,6 @@ impl Role {
         }
     }
 
-    /// The MTU of its interface on a host whose containers have `mtu`.
-    pub const fn mtu(self, mtu: u32) -> u32 {
-        match self {
-            Self::Encrypted => mtu.saturating_sub(WIREGUARD_LEN),
-            Self::Overlay | Self::Backend | Self::Client | Self::Frontend => mtu,
-        }
-    }
-
     /// The network of an endpoint.
     const fn vni(self) -> Option<u32> {
         match self {
@@ -125,6 +117,16 @@ impl Fixture {
             let peer = assignments.get(&AssignmentKey::Peer(partner.node.clone()));
             matches!(peer, Some(Assignment::Peer(it)) if it.data_path_addr == partner.address)
         })
+    }
+
+    /// Whether the probes of a role may take a tunnel.
+    pub fn may_encrypt(&self, role: Role) -> bool {
+        role == Role::Encrypted || self.request.has_public_pairs
+    }
+
+    /// The MTU of a role's interface.
+    pub fn mtu_of(&self, role: Role) -> u32 {
+        (self.mtu).saturating_sub(u32::from(self.may_encrypt(role)) * WIREGUARD_LEN)
     }
 
     /// Whether the node needs its WireGuard tunnels.

@@ -57,6 +57,7 @@ struct Link {
     node: NodeId,
     from: Role,
     to: SocketAddrV4,
+    may_encrypt: bool,
     replies: u32,
     /// Rounds since the start, or since the first reply.
     rounds: u32,
@@ -75,7 +76,7 @@ impl Link {
     }
 
     fn is_finished(&self) -> bool {
-        let awaits_handshake = self.seen.path == ProbePath::Encrypted && self.replies == 0;
+        let awaits_handshake = self.may_encrypt && self.replies == 0;
         let limit = if awaits_handshake {
             HANDSHAKE_ROUNDS
         } else {
@@ -168,7 +169,7 @@ impl Prober {
                 let seen = ProbeLink {
                     partner: partner.number,
                     path: from.path(),
-                    full_size: u16::try_from(from.mtu(fixture.mtu)).unwrap_or(u16::MAX),
+                    full_size: u16::try_from(fixture.mtu_of(from)).unwrap_or(u16::MAX),
                     ..ProbeLink::default()
                 };
                 let link = Link {
@@ -176,6 +177,7 @@ impl Prober {
                     node: partner.node.clone(),
                     from,
                     to: SocketAddrV4::new(from.counterpart().address(partner.number), port),
+                    may_encrypt: fixture.may_encrypt(from),
                     replies: 0,
                     rounds: 0,
                     tried: 0,

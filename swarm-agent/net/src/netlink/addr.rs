@@ -45,6 +45,16 @@ pub struct Underlay {
     pub framing: Framing,
     pub address: IpAddr,
     pub prefix_len: u8,
+    /// See [`super::link::Link::is_vpn`].
+    pub is_vpn: bool,
+}
+
+impl Underlay {
+    /// The subnet of the address, if that is in a VPN.
+    pub fn vpn_subnet(&self) -> Option<ipnet::IpNet> {
+        let subnet = ipnet::IpNet::new(self.address, self.prefix_len).ok()?;
+        self.is_vpn.then(|| subnet.trunc())
+    }
 }
 
 impl Netlink {
@@ -144,6 +154,7 @@ impl Netlink {
             framing: link.framing,
             address,
             prefix_len: found.prefix_len,
+            is_vpn: link.is_vpn,
         })
     }
 }

@@ -69,6 +69,8 @@ pub struct Link {
     /// veth or a tap.
     pub is_virtual: bool,
     pub is_veth: bool,
+    /// Whether it is of a kind that VPNs have: WireGuard, TUN or TAP.
+    pub is_vpn: bool,
     /// The UDP port of a VXLAN device.
     pub vxlan_port: Option<u16>,
     /// Index of the other end of a veth pair, in the other end's namespace.
@@ -266,6 +268,7 @@ impl Link {
             is_port: false,
             is_virtual: false,
             is_veth: false,
+            is_vpn: false,
             vxlan_port: None,
             peer_index: None,
             peer_netns_id: None,
@@ -302,6 +305,7 @@ impl Link {
     fn read_kind(&mut self, infos: &[LinkInfo]) {
         let is = |kind: InfoKind| infos.contains(&LinkInfo::Kind(kind));
         self.is_veth = is(InfoKind::Veth);
+        self.is_vpn = is(InfoKind::Wireguard) || is(InfoKind::Tun);
         for info in infos {
             if let LinkInfo::Data(InfoData::Vxlan(settings)) = info {
                 self.vxlan_port = settings.iter().find_map(|it| {

@@ -22,7 +22,8 @@ use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, try_pr
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_model::{
     assignments::Assignment,
-    types::{DEFAULT_DATA_PATH_PORT, HeldPort, INGRESS_SUBNET, Protocol, Subnet},
+    exposure,
+    types::{DEFAULT_DATA_PATH_PORT, HeldPort, INGRESS_SUBNET, Protocol, Subnet, tunnel_ports},
 };
 use tabwriter::TabWriter;
 use tokio::time::timeout;
@@ -216,12 +217,11 @@ fn probe_ports(
         let is_taken = !is_ours && interfaces::check_port(port).is_err();
         (HeldPort { port, protocol }, is_taken)
     };
-    let encrypted = |offset| {
-        udp(
-            data_path.saturating_add(offset),
-            is_up(vxlan::WIREGUARD_PREFIX),
-        )
-    };
+    let assignments = StateDir::at(&options.state_dir).assignments();
+    let own = assignments.ok().flatten();
+    let stored = (own.as_ref().and_then(|all| all.this_node()))
+        .map_or(Some(exposure::DEFAULT_TUNNEL_PORT), |own| own.tunnel_port);
+    let tunnels = tunnel_ports(stored, data_path).into_iter();
     let (port, protocol) = (
         node.map_or(MANAGER_PORT, |it| it.listen_addr.port()),
         Protocol::Tcp,
@@ -229,12 +229,11 @@ fn probe_ports(
     let is_taken = UnixStream::connect(options.manager_socket()).is_err()
         && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
             .is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
-    vec![
-        udp(data_path, is_up(vxlan::NAME)),
-        encrypted(1),
-        encrypted(2),
-        (HeldPort { port, protocol }, is_taken),
-    ]
+
+    let mut ports = vec![udp(data_path, is_up(vxlan::NAME))];
+    ports.extend(tunnels.map(|port| udp(port, is_up(vxlan::WIREGUARD_PREFIX))));
+    ports.push((HeldPort { port, protocol }, is_taken));
+    ports
 }
 
 /// The subnets of the networks that this node carries; outside a swarm, that of the ingress

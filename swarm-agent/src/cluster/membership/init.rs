@@ -1,11 +1,11 @@
 //! `swarm init`: this host's manager makes a cluster with itself as the only member. The cluster is
 //! new, or with `--force-new-cluster` it is made from the Raft state on this host's disk.
 
-use std::{net::IpAddr, time::Duration};
+use std::{iter::once, net::IpAddr, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit, preconditions::NotManager};
 use swarm_api::HttpError;
-use swarm_model::types::Role;
+use swarm_model::{exposure, types::Role};
 use swarm_proto::{
     client::InitRequest,
     tls::{self, Credentials, Csr, new_csr},
@@ -141,6 +141,7 @@ impl Member {
         self.clear().await;
         interfaces::check_port(request.data_path_port)
             .map_err(|error| failed("initializing the swarm", &error))?;
+        let request = &with_free_tunnel_port(request.clone())?;
         let csr = self.write_key()?;
         let supervisor = self.start_manager().await?;
         match self.bootstrap(request, csr).await {
@@ -199,6 +200,31 @@ impl Member {
             .map_err(|error| failed("saving the key", &error))?;
         Ok(csr)
     }
+}
+
+/// Gives the tunnels the first free port after the data path's if theirs is taken, as by a Docker swarm
+/// that is to be imported. Refuses a taken one that the operator has named.
+fn with_free_tunnel_port(mut request: HostInit) -> Result<HostInit, HostError> {
+    let refused = |reason: String| failed_text("initializing the swarm", &reason);
+    let is_free =
+        |port: &u16| *port != request.data_path_port && interfaces::check_port(*port).is_ok();
+    let labels = &mut request.spec.annotations.labels;
+
+    if let Some(named) = exposure::tunnel_port(labels).map_err(refused)? {
+        return match interfaces::check_port(named) {
+            Ok(()) => Ok(request),
+            Err(_) => Err(refused(format!(
+                "the tunnels' port {named}/udp is in use on this host; name another --tunnel-port"
+            ))),
+        };
+    }
+    let mut ports = once(exposure::DEFAULT_TUNNEL_PORT).chain(request.data_path_port..=u16::MAX);
+    let free = ports.find(is_free);
+    if let Some(port) = free.filter(|port| *port != exposure::DEFAULT_TUNNEL_PORT) {
+        info!(port, "the tunnels' usual port is taken; they get this one");
+        labels.insert(exposure::TUNNEL_PORT.into(), port.to_string());
+    }
+    Ok(request)
 }
 
 /// Has the agent start again once the client has its reply. The data path gets its address only

@@ -44,6 +44,7 @@ pub(super) struct Connection {
     pub(super) addresses: watch::Receiver<Vec<IpAddr>>,
     pub(super) calls: CallHandler,
     pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    pub(super) vpn_subnet: String,
     pub(super) announcements: watch::Receiver<Announcements>,
     pub(super) plugins: watch::Receiver<Drivers>,
     pub(super) shutting_down: watch::Receiver<bool>,
@@ -128,6 +129,7 @@ impl Connection {
         swarm_loops::spawn("certificate-renewal", renewing.run(stop.clone()));
         let mut description = self.facts.description(identity.facts());
         description.boot_id = self.machine.boot_id;
+        description.vpn_subnet = self.vpn_subnet;
         let missing_devices = devices::follow_missing(&description, cdi_spec_dirs).await;
         let session = Session {
             identity: Arc::clone(identity),
@@ -137,7 +139,7 @@ impl Connection {
                 resume: None,
             },
             facts: certificates.facts(),
-            held_ports: port_conflicts::follow().await,
+            held_ports: port_conflicts::follow(self.tunnel_keys.clone()).await,
             warnings: self.warnings,
             ejections: self.ejections,
             findings: self.findings.subscribe(),

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use swarm_abi::hdr::WIREGUARD_LEN;
 use swarm_agent_net::NetError;
+use swarm_agent_net::netlink::addr::Underlay;
 use swarm_agent_session::{DesiredRole, SessionStatus, announce_start};
 use swarm_model::{
     id::NodeId,
@@ -161,13 +162,13 @@ impl Node {
             starting_devices: swarm_agent_executor::KeyedLock::default(),
         });
         let mut encryption = encryption(parts, &state, underlay.mtu);
-        encryption.resume(&parts.state).await;
+        encryption.resume().await;
         let volumes = host.volumes.records();
         let worker = Worker::start(parts.state.clone(), Arc::clone(&host), may_be_copy).await;
         parts.network.standby().dismiss_earlier().await;
         let mut node = Self::connect(
             parts,
-            (state, machine),
+            (state, machine, underlay),
             role,
             (worker, host),
             roles,
@@ -183,7 +184,7 @@ impl Node {
     /// Opens the session and follows what changes.
     fn connect(
         parts: &Parts,
-        (state, machine): (NodeState, Machine),
+        (state, machine, underlay): (NodeState, Machine, Underlay),
         role: Role,
         (worker, host): (mpsc::UnboundedSender<worker::Command>, Arc<WorkerContext>),
         roles: mpsc::UnboundedSender<DesiredRole>,
@@ -201,7 +202,7 @@ impl Node {
         swarm_loops::spawn_until(
             "wireguard",
             node_stopped(stop.subscribe()),
-            encryption.run(),
+            encryption.run(sessions.clone()),
         );
         let leader = host.leader.clone();
         let connection = Connection {
@@ -218,6 +219,8 @@ impl Node {
             addresses: plane.addresses(),
             calls: CallHandler::new(parts, plane.clone(), host),
             tunnel_keys,
+            vpn_subnet: (underlay.vpn_subnet().filter(|_| !state.behind_nat))
+                .map_or_default(|subnet| subnet.to_string()),
             announcements: parts.network.announcements(),
             plugins: parts.plugins.available(),
             shutting_down: shutting_down.subscribe(),
@@ -381,12 +384,13 @@ fn encryption(parts: &Parts, state: &NodeState, mtu: u32) -> Encryption {
     let settings = wireguard::Settings {
         run_dir: parts.options.run_dir.clone(),
         suffix: parts.options.interface_suffix(),
-        port: state.data_path_port.saturating_add(1),
+        data_path_port: state.data_path_port,
         mtu: mtu.saturating_sub(WIREGUARD_LEN),
         period: parts.options.encryption_key_period(),
     };
     Encryption::new(
         settings,
+        parts.state.clone(),
         parts.netlink.clone(),
         parts.network.plane().clone(),
     )

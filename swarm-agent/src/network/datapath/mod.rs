@@ -18,7 +18,7 @@ use std::{
 
 use swarm_agent_core::{
     datapath::{Held, HostNetwork, LocalFacts, LocalInterface, Owner},
-    network_encryption::Needs,
+    network_encryption::{Needs, Tunnels},
     network_test::Fixture,
 };
 use swarm_agent_datapath::{DataPathConfig, VerifyReport};
@@ -79,7 +79,7 @@ enum Change {
     /// The node's VXLAN device.
     Tunnel(u32),
     /// The interfaces that encrypt.
-    Secure(BTreeMap<NodeId, u32>),
+    Tunnels(Tunnels),
     /// See [`LocalFacts::floating`].
     Floating(BTreeMap<u32, Vec<FloatingAddress>>),
     /// See [`LocalFacts::held`].
@@ -183,12 +183,15 @@ impl DataPlane {
         self.outputs.needs.subscribe()
     }
 
-    /// Sends packets of encrypted networks through these interfaces, one for each other node.
-    pub(crate) async fn encrypt(
-        &self,
-        devices: BTreeMap<NodeId, u32>,
-    ) -> Result<(), DataPlaneError> {
-        self.change(Change::Secure(devices)).await
+    /// Takes the needs of the stored assignments. Running tasks are connected before the first plan, and
+    /// must keep their MTU.
+    pub(crate) fn resume_needs(&self, needs: Needs) {
+        self.outputs.needs.send_replace(needs);
+    }
+
+    /// Sends what has to be encrypted through these tunnels.
+    pub(crate) async fn encrypt(&self, tunnels: Tunnels) -> Result<(), DataPlaneError> {
+        self.change(Change::Tunnels(tunnels)).await
     }
 
     /// The peers to which the maps have a tunnel.

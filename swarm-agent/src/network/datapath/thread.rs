@@ -288,7 +288,7 @@ impl Plane {
             Change::Floating(addresses) => self.facts.floating = addresses,
             Change::Hold(address, Some(held)) => drop(self.facts.held.insert(address, held)),
             Change::Hold(address, None) => drop(self.facts.held.remove(&address)),
-            Change::Secure(devices) => self.facts.secure = devices,
+            Change::Tunnels(tunnels) => self.facts.tunnels = tunnels,
             Change::Network(network) => {
                 self.facts.network = *network;
                 self.attach_nics()?;
@@ -300,7 +300,7 @@ impl Plane {
 
     fn publish_needs(&self) {
         let mut needs = (self.assignments.as_deref()).map_or_else(Needs::default, Needs::of);
-        needs.is_needed |= self.tests.values().any(Fixture::encrypts);
+        needs.has_network |= self.tests.values().any(Fixture::encrypts);
         self.outputs.needs.send_if_modified(|known| {
             let is_new = *known != needs;
             *known = needs;
@@ -372,7 +372,8 @@ impl Plane {
         self.crowded = report.pressure;
         self.warn();
         if touched.is_none() {
-            (self.outputs.tunnels).send_replace(self.facts.secure.keys().cloned().collect());
+            (self.outputs.tunnels)
+                .send_replace(self.facts.tunnels.devices.keys().cloned().collect());
         }
         if let Some(extended) = extended {
             if self.domains.sweep()? {
@@ -494,7 +495,12 @@ impl Plane {
 /// Whether an item has changed that [`Needs`] reads.
 fn has_other_needs(before: &Assignments, after: &Assignments) -> bool {
     let mut changed = before.changes(after).filter_map(|(old, new)| old.or(new));
-    changed.any(|item| matches!(item, Assignment::Network(_) | Assignment::Peer(_)))
+    changed.any(|item| {
+        matches!(
+            item,
+            Assignment::Network(_) | Assignment::Peer(_) | Assignment::ThisNode(_)
+        )
+    })
 }
 
 fn indexes(interfaces: &[LocalInterface]) -> BTreeSet<u32> {

@@ -71,7 +71,7 @@ pub use socket_lb::{
 pub use trace::{CaptureKey, CaptureValue, Frame, MAX_SNAP_LEN, Step, Traced, Watched};
 pub use underlay::{
     LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue,
-    PEER_FEATURES, PeerKey, PeerValue,
+    PEER_ENCRYPTED, PEER_FEATURES, PEER_NO_CLEARTEXT, PEER_PORT_SHIFT, PeerKey, PeerValue,
 };
 pub use vni::{
     ENCRYPTED, GATEWAY_VNI, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI,

@@ -14,7 +14,8 @@ pub struct PeerKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PeerValue {
-    /// Always [`PEER_FEATURES`]. The programs do not read it.
+    /// [`PEER_FEATURES`], [`PEER_ENCRYPTED`] and [`PEER_NO_CLEARTEXT`]. The upper half is the UDP port
+    /// of the node's tunnel.
     pub flags: u32,
     /// The interface that encrypts what is sent to the node; 0 if there is none yet.
     pub secure_ifindex: u32,
@@ -24,6 +25,12 @@ pub struct PeerValue {
 /// a SYN without a listener, and forwards coalesced replies. Every node does all of that. Those
 /// programs share the pinned map with this release during an upgrade or a downgrade.
 pub const PEER_FEATURES: u32 = 0b1111;
+/// [`PeerValue::flags`]: the packets of every network take the tunnel to this node.
+pub const PEER_ENCRYPTED: u32 = 1 << 4;
+/// [`PeerValue::flags`]: its VXLAN is accepted only from the tunnel.
+pub const PEER_NO_CLEARTEXT: u32 = 1 << 5;
+/// The position of the tunnel's port in [`PeerValue::flags`].
+pub const PEER_PORT_SHIFT: u32 = 16;
 
 /// `local_addresses` key.
 #[repr(C)]

@@ -303,8 +303,8 @@ pub fn describe(
     {
         let route = &peer.route;
         scratch::copy(&mut backend.route, route);
-        (backend.mtu, backend.is_relayed) =
-            (path_mtu::inner_mtu_by_route(route), route.is_ipsec == 0);
+        backend.mtu = path_mtu::inner_mtu_by_route(route);
+        backend.is_relayed = route.is_ipsec == 0 && !route.is_encrypted();
     }
 }
 

@@ -47,7 +47,7 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
     policy::check_peer(cx, &cx.tunnel.node)?;
     policy::check_peer_interface(cx, packet, &cx.tunnel.node)?;
     let vni = parsed?;
-    policy::check_encryption(cx, vni, packet.ifindex())?;
+    policy::check_encryption(cx, packet, vni, &cx.tunnel.node)?;
     if matches!(step, Some(HandoffStep::Refused | HandoffStep::Listening)) {
         cx.notes.may_be_learned = false;
         shrink(cx, packet)?;

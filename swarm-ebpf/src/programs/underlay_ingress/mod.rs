@@ -23,7 +23,7 @@ use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_abi::allow_list::SUB_INTERFACES;
 use swarm_abi::hdr::{eth, ipproto};
-use swarm_abi::maps::{INGRESS_FORWARD_VNI, MASQUERADE_VNI, PublishedValue};
+use swarm_abi::maps::{INGRESS_FORWARD_VNI, MASQUERADE_VNI, PEER_PORT_SHIFT, PublishedValue};
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use self::decap::decapsulate;
@@ -140,23 +140,18 @@ fn from_outside(cx: &mut Context, packet: Packet) -> Outcome {
     outcome
 }
 
-/// Whether a datagram is one of the encrypted tunnel from another node, which uses the two ports after
-/// the data path's. A download has one for each segment.
+/// Whether a datagram is one of the encrypted tunnel from another node, which has the same port at both
+/// ends. A download has one for each segment.
 #[inline(always)]
 fn is_wireguard(cx: &Context) -> bool {
-    let is_its = |port_be| {
-        matches!(
-            u16::from_be(port_be).wrapping_sub(u16::from_be(config::data_path_port_be())),
-            1 | 2
-        )
-    };
     let tuple = &cx.tuple;
     tuple.proto == ipproto::UDP
-        && is_its(tuple.dport_be)
-        && is_its(tuple.sport_be)
+        && tuple.sport_be == tuple.dport_be
+        && tuple.dport_be != 0
         && !cx.fragment
         && config::is_data_path_addr(0, &tuple.dst)
-        && maps::secure_interface(cx, &tuple.src) != 0
+        && maps::peer_flags(cx, &tuple.src) >> PEER_PORT_SHIFT
+            == u16::from_be(tuple.dport_be).into()
 }
 
 #[inline(always)]

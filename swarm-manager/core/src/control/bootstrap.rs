@@ -59,7 +59,7 @@ pub fn bootstrap(
     validate::address_pools(&request.default_address_pools, request.subnet_size)?;
     validate::data_path_port(request.data_path_port)?;
     let lock = ManagerLock::default().updated(request.spec.auto_lock_managers, false, now, rng);
-    let cluster = Cluster {
+    let mut cluster = Cluster {
         id: ClusterId::random(rng),
         meta: Meta::of_new_object(0),
         spec: request.spec,
@@ -80,11 +80,14 @@ pub fn bootstrap(
         default_address_pools: request.default_address_pools,
         subnet_size: request.subnet_size,
         data_path_port: request.data_path_port,
+        tunnel_port: Some(swarm_model::exposure::DEFAULT_TUNNEL_PORT),
+        encrypts_since: None,
         next_vni: FIRST_VNI,
         user_root: None,
         next_dynamic_port: swarm_model::types::FIRST_DYNAMIC_PORT,
         feature_level: feature_level::CURRENT,
     };
+    super::data_path_port::take_tunnel_port(&swarm_model::store::Store::new(), &mut cluster)?;
     let ingress = Network {
         id: NetworkId::random(rng),
         meta: Meta::default(),

@@ -67,6 +67,7 @@ pub fn update_cluster(
     }
     cluster.lock = (cluster.lock).updated(autolock, update.rotate.unlock_key, now, rng);
     cluster.spec = update.spec;
+    super::data_path_port::take_tunnel_port(store, &mut cluster)?;
     match update.root {
         RootChange::Keep => {}
         RootChange::Rotate(rotation) => cluster.root_ca.rotation = Some(rotation),

@@ -179,8 +179,8 @@ fn the_swarms_own_ports_cannot_be_published() {
         (2377, Protocol::Udp, None),
         (4789, Protocol::Udp, Some("the swarm's data path")),
         (4789, Protocol::Tcp, None),
-        (4791, Protocol::Udp, Some("the swarm's data path")),
-        (4792, Protocol::Udp, None),
+        (7946, Protocol::Udp, Some("the swarm's data path")),
+        (4790, Protocol::Udp, None),
     ] {
         for publish_mode in [PublishMode::Ingress, PublishMode::Host] {
             let spec = changed(|spec| {

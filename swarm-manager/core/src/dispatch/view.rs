@@ -7,7 +7,7 @@ use swarm_model::{
     assignments::{
         Assignment, EndpointInfo, FileInfo, Peer, ProtectedPort, ServiceInfo, VolumeInfo,
     },
-    devices,
+    devices, exposure,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
     image_reference::ImageReference,
     labels::{
@@ -403,16 +403,23 @@ fn protected_ports(store: &Store, node: &NodeId) -> Vec<ProtectedPort> {
 
 /// A node as the others see it; `None` if packets cannot be sent to it.
 pub(super) fn peer(store: &Store, node: &Node) -> Option<Peer> {
+    this_node(store, node).filter(|_| is_reachable(store, node))
+}
+
+/// The same for the node itself. It needs that also while it counts as down, to know what to encrypt.
+pub(super) fn this_node(store: &Store, node: &Node) -> Option<Peer> {
     let description = node.description.as_ref();
-    let peer = Peer {
+    let settings = exposure::Settings::of(store);
+    Some(Peer {
         node: node.id.clone(),
         hostname: description.map_or_default(|found| found.hostname.clone()),
         data_path_addr: node.status.data_path_addr?,
         feature_level: description.map_or_default(|found| found.feature_level),
         tunnel_keys: description.map_or_default(|found| found.tunnel_keys.clone()),
+        tunnel_port: settings.tunnel_port,
+        exposure: settings.exposure(node),
         announcements: description.map_or_default(|found| found.announcements.clone()),
         addresses: description.map_or_default(|found| found.addresses.clone()),
         protected_ports: protected_ports(store, &node.id),
-    };
-    is_reachable(store, node).then_some(peer)
+    })
 }

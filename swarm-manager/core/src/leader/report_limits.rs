@@ -56,6 +56,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     let mut stored = given.clone();
     name(&mut stored.hostname);
     name(&mut stored.engine_version);
+    name(&mut stored.vpn_subnet);
     name(&mut stored.platform.architecture);
     name(&mut stored.platform.os);
     stored.warnings.truncate(WARNINGS);
@@ -91,6 +92,7 @@ fn findings(found: &mut HostFindings) {
     shorten_conditions(&mut found.conditions);
     found.paths.truncate(HostFindings::MAX);
     found.silent_tunnels.truncate(HostFindings::MAX);
+    found.cleartext_peers.truncate(HostFindings::MAX);
     found.dead_name_servers.truncate(HostFindings::MAX);
     found.denials.truncate(HostFindings::MAX);
     found.disks.truncate(HostFindings::MAX);

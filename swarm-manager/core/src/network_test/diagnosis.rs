@@ -14,6 +14,7 @@ use swarm_model::agent_call::{
     CallFailure, NetworkProblem, NetworkTestReport, ProbeLink, ProbeObservations, ProbePath,
     ProbeResult, UntestedNode,
 };
+use swarm_model::exposure::name_ports;
 
 use super::pairs::{ALL_PAIRS_UP_TO, Member, NetworkTest};
 
@@ -44,6 +45,8 @@ enum Cause<'a> {
         node: &'a str,
         advertised: IpAddr,
         seen: IpAddr,
+        /// Whether its packets take a tunnel.
+        is_public: bool,
     },
     UnknownSender(IpAddr),
     PortBlocked,
@@ -125,7 +128,9 @@ impl<'a> Evidence<'a> {
         let mut overlay = (node.seen.links.iter()).filter(|it| it.path == ProbePath::Overlay);
         let is_unreached = overlay.all(|it| it.longest_request == 0 && it.longest_reply == 0);
         let is_dropped = (self.partners(node)).any(|it| it.seen.unknown_sender == Some(seen));
+        let exposure = &node.member.exposure;
         (is_unreached || is_dropped).then(|| Cause::WrongAddress {
+            is_public: (self.partners(node)).any(|it| it.member.exposure.needs_tunnel(exposure)),
             node: node.name(),
             advertised,
             seen,
@@ -148,13 +153,19 @@ impl<'a> Evidence<'a> {
         let is_narrow = matches!(of_overlay, Some((Cause::MtuBlackHole(_), _)));
         let arrived = to.link(from, link.path).map_or(0, |it| it.longest_request);
         let (there, back) = ((from.name(), to.name()), (to.name(), from.name()));
+        let is_public = from.member.exposure.needs_tunnel(&to.member.exposure);
+        let path = if is_public {
+            ProbePath::Encrypted
+        } else {
+            link.path
+        };
         if link.longest_reply > 0 {
             let (longest, direction) = if arrived >= link.full_size {
                 (link.longest_reply, back)
             } else {
                 (arrived.max(link.longest_reply), there)
             };
-            let mtu = usize::from(longest) + overhead(link.path, to.member.address);
+            let mtu = usize::from(longest) + overhead(path, to.member.address);
             let own = (Cause::MtuBlackHole(mtu), direction);
             return Some(of_overlay.filter(|_| is_narrow).unwrap_or(own));
         }
@@ -167,10 +178,13 @@ impl<'a> Evidence<'a> {
             (to, there)
         };
         let pair = there.min(back);
+        let has_tunnel = (from.link(to, ProbePath::Encrypted)).is_some_and(|it| it.has_sent);
         Some(match link.path {
-            ProbePath::Overlay => (self.of_lost_vxlan(receiver), direction),
-            ProbePath::Encrypted if link.has_sent => (Cause::WireGuardBlocked, pair),
-            ProbePath::Encrypted => (Cause::NoTunnel, pair),
+            ProbePath::Overlay if !is_public => (self.of_lost_vxlan(receiver), direction),
+            ProbePath::Overlay | ProbePath::Encrypted if has_tunnel => {
+                (Cause::WireGuardBlocked, pair)
+            }
+            ProbePath::Overlay | ProbePath::Encrypted => (Cause::NoTunnel, pair),
             ProbePath::Mesh => {
                 let shared = of_overlay.filter(|_| !is_narrow);
                 shared.unwrap_or((Cause::MeshFailed, there))
@@ -243,23 +257,30 @@ impl Cause<'_> {
         }
     }
 
-    /// `port` is the data path's.
-    fn message(self, directions: &BTreeSet<Direction<'_>>, port: u16) -> String {
+    fn message(self, directions: &BTreeSet<Direction<'_>>, test: &NetworkTest) -> String {
         let ways = list(directions, |(from, to)| format!("from {from} to {to}"));
         let pairs = list(directions, |(one, other)| {
             format!("between {one} and {other}")
         });
-        let [first, second] = [1, 2].map(|offset| port.saturating_add(offset));
+        let (port, tunnel_ports) = (test.data_path_port, name_ports(&test.tunnel_ports));
         match self {
             Self::WrongAddress {
                 node,
                 advertised,
                 seen,
-            } => format!(
-                "{node} advertises the data path address {advertised}, which does not work, and \
-                 connects from {seen}. Join it again with the right --advertise-addr or \
-                 --data-path-addr, or let UDP port {port} through to {advertised}."
-            ),
+                is_public,
+            } => {
+                let ports = if is_public {
+                    tunnel_ports
+                } else {
+                    name_ports(&[port])
+                };
+                format!(
+                    "{node} advertises the data path address {advertised}, which does not work, and \
+                     connects from {seen}. Join it again with the right --advertise-addr or \
+                     --data-path-addr, or let {ports} through to {advertised}."
+                )
+            }
             Self::UnknownSender(source) => format!(
                 "VXLAN {ways} is dropped on arrival, as from the unknown node {source}. It must \
                  come from the sender's data path address, through the interface that leads there: \
@@ -275,12 +296,12 @@ impl Cause<'_> {
                  {mtu} and restart their agents."
             ),
             Self::NoTunnel => format!(
-                "There is no WireGuard tunnel {pairs}, so encrypted networks do not work. See the \
-                 agents' logs; another process may have UDP port {first} or {second}."
+                "There is no WireGuard tunnel {pairs}, so nothing encrypted passes. See the \
+                 agents' logs; another process may have {tunnel_ports}."
             ),
             Self::WireGuardBlocked => format!(
-                "UDP ports {first} and {second} (WireGuard) are blocked {pairs}, so encrypted \
-                 networks do not work. Open them in both directions."
+                "WireGuard is blocked {pairs}, so nothing encrypted passes. Open {tunnel_ports} in \
+                 both directions."
             ),
             Self::MeshFailed => format!(
                 "The routing mesh fails {ways}, although the overlay works. See `swarm-manager \
@@ -328,7 +349,7 @@ pub fn report(test: &NetworkTest, outcomes: &[Outcome]) -> NetworkTestReport {
         let advice = evidence.ethtool_advice(cause, &directions);
         report.problems.push(NetworkProblem {
             cause: cause.name().into(),
-            message: cause.message(&directions, test.data_path_port) + &advice.unwrap_or_default(),
+            message: cause.message(&directions, test) + &advice.unwrap_or_default(),
         });
     }
     report.nodes.sort();

@@ -10,9 +10,10 @@ use core::net::IpAddr;
 
 use swarm_model::{
     agent_call::{PROBE_PORT, ProbePartner, ProbeRequest, UntestedNode},
+    exposure::{Exposure, Settings},
     id::{NodeId, Random},
     store::Store,
-    types::{Node, NodeState},
+    types::{Cluster, Node, NodeState},
 };
 
 /// Up to so many nodes, all pairs are tested. In a larger swarm no more than these get a WireGuard
@@ -34,6 +35,7 @@ pub struct Member {
     pub(super) address: IpAddr,
     /// The address from which its agent reaches the managers.
     pub(super) session_address: Option<IpAddr>,
+    pub(super) exposure: Exposure,
     pub request: ProbeRequest,
 }
 
@@ -43,6 +45,7 @@ pub struct NetworkTest {
     pub members: Vec<Member>,
     pub(super) untested: Vec<UntestedNode>,
     pub(super) data_path_port: u16,
+    pub(super) tunnel_ports: Vec<u16>,
 }
 
 impl NetworkTest {
@@ -62,8 +65,8 @@ impl NetworkTest {
         test
     }
 
-    /// Tests the overlay between a node that has just joined and a few others. Tunnels would take
-    /// seconds to come up, and the mesh crosses the underlay as the overlay does.
+    /// Tests the overlay between a node that has just joined and a few others. A tunnel is tested
+    /// only where the overlay needs it, and the mesh crosses the underlay as the overlay does.
     pub fn of_node(
         store: &Store,
         node: &NodeId,
@@ -77,8 +80,9 @@ impl NetworkTest {
         let has_pair = is_member && test.members.len() > 1;
         let count = if has_pair { 1 + JOIN_PARTNERS } else { 0 };
         test.members.truncate(count);
+        let has_public_pairs = test.has_public_pairs();
         for member in &mut test.members {
-            member.request.encrypts = false;
+            member.request.encrypts = has_public_pairs;
         }
         test.pair(cursor, |one, other| one == 0 || other == 0);
         test
@@ -88,8 +92,10 @@ impl NetworkTest {
     fn with_candidates(store: &Store, random: &mut impl Random) -> Self {
         let mut test = Self {
             data_path_port: store.cluster().map_or(0, |it| it.data_path_port),
+            tunnel_ports: store.cluster().map_or_default(Cluster::tunnel_ports),
             ..Self::default()
         };
+        let settings = Settings::of(store);
         let mut namesakes: BTreeMap<&str, usize> = BTreeMap::new();
         for node in store.nodes() {
             *namesakes.entry(hostname(node)).or_default() += 1;
@@ -99,7 +105,7 @@ impl NetworkTest {
                 name if namesakes[name] == 1 => name.into(),
                 name => format!("{name}.{}", node.id.short()),
             };
-            match candidate(node, &name) {
+            match candidate(node, &name, settings.exposure(node)) {
                 Ok(member) => test.members.push(member),
                 Err(reason) => test.untested.push(UntestedNode { node: name, reason }),
             }
@@ -108,10 +114,21 @@ impl NetworkTest {
         test
     }
 
+    /// Whether some members have a public network between them.
+    fn has_public_pairs(&self) -> bool {
+        let mut members = self.members.iter();
+        let public = members.find(|it| it.exposure.is_public);
+        public.is_some_and(|public| {
+            let mut others = self.members.iter().filter(|it| it.node != public.node);
+            others.any(|other| other.exposure.needs_tunnel(&public.exposure))
+        })
+    }
+
     /// Numbers the members, and makes partners of those whose positions are a pair.
     fn pair(&mut self, cursor: &mut u16, is_pair: impl Fn(usize, usize) -> bool) {
-        let mut all = Vec::new();
+        let (mut all, has_public_pairs) = (Vec::new(), self.has_public_pairs());
         for member in &mut self.members {
+            member.request.has_public_pairs = has_public_pairs;
             *cursor = *cursor % LAST_NUMBER + 1;
             member.request.number = *cursor;
             all.push(ProbePartner {
@@ -136,7 +153,7 @@ fn hostname(node: &Node) -> &str {
 }
 
 /// A node as a member, or why it cannot be one.
-fn candidate(node: &Node, name: &str) -> Result<Member, String> {
+fn candidate(node: &Node, name: &str, exposure: Exposure) -> Result<Member, String> {
     let status = &node.status;
     let (NodeState::Ready, Some(agent), Some(address)) =
         (status.state, &node.description, status.data_path_addr)
@@ -150,6 +167,7 @@ fn candidate(node: &Node, name: &str) -> Result<Member, String> {
         name: name.into(),
         address,
         session_address: status.addr,
+        exposure,
         request: ProbeRequest {
             encrypts: !agent.tunnel_keys.is_empty(),
             ..ProbeRequest::default()

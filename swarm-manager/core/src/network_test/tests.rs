@@ -29,12 +29,12 @@ use crate::{
     testing::Cluster,
 };
 
-/// The first host is the node `n1x` with the address 192.0.2.1, and so on.
+/// The first host is the node `n1x` with the address 10.9.2.1, and so on.
 fn cluster(hosts: &[&str]) -> Cluster {
     let nodes: Vec<String> = (1..=hosts.len()).map(|it| format!("n{it}x")).collect();
     let mut cluster = Cluster::new(&nodes.iter().map(String::as_str).collect::<Vec<_>>());
     for (last, (name, host)) in (1..).zip(nodes.iter().zip(hosts)) {
-        let address = Some(IpAddr::from([192, 0, 2, last]));
+        let address = Some(IpAddr::from([10, 9, 2, last]));
         cluster.edit_node(name, |node| {
             (node.status.addr, node.status.data_path_addr) = (address, address);
             node.description.as_mut().unwrap().hostname = (*host).into();
@@ -148,6 +148,24 @@ fn lost_bursts_are_blamed_on_the_nic_of_their_sender() {
 }
 
 #[test]
+fn between_public_addresses_a_join_tests_the_tunnel_and_names_its_port() {
+    let mut cluster = cluster(&["a", "b"]);
+    let address = Some(IpAddr::from([203, 0, 113, 2]));
+    cluster.edit_node("n2x", |node| {
+        (node.status.addr, node.status.data_path_addr) = (address, address);
+    });
+    let random = &mut SeededRandom::new(1);
+    let test = NetworkTest::of_node(&cluster.store, &id("n2x"), &mut 0, random);
+
+    let fits: Wire = |_, _, _, length| length <= 1370;
+    assert_eq!(report(&test, &probe(&test, true, fits)).problems, []);
+    let found = report(&test, &probe(&test, true, |_, _, _, _| false)).problems;
+    let messages: Vec<&str> = found.iter().map(|it| it.message.as_str()).collect();
+    let expected = "WireGuard is blocked between a and b, so nothing encrypted passes. Open UDP port 7946 in both directions.";
+    assert_eq!(messages, [expected]);
+}
+
+#[test]
 fn each_fault_of_the_underlay_is_named_once_with_its_direction() {
     use ProbePath::{Encrypted, Mesh};
     let rows: [(Wire, usize, &[&str]); 6] = [
@@ -161,7 +179,7 @@ fn each_fault_of_the_underlay_is_named_once_with_its_direction() {
             |from, to, path, _| path != Encrypted || (from != "a" && to != "a"),
             4,
             &[
-                "wireguard-blocked: UDP ports 4790 and 4791 (WireGuard) are blocked between a and b, between a and c, so encrypted networks do not work",
+                "wireguard-blocked: WireGuard is blocked between a and b, between a and c, so nothing encrypted passes",
             ],
         ),
         (
@@ -209,7 +227,7 @@ fn an_address_is_blamed_only_if_the_node_connects_from_another_and_is_not_reache
     assert_eq!(
         problems(&report(&test, &unreached)),
         [
-            "wrong-address: c advertises the data path address 10.0.0.3, which does not work, and connects from 192.0.2.3"
+            "wrong-address: c advertises the data path address 10.0.0.3, which does not work, and connects from 10.9.2.3"
         ]
     );
     let wire: Wire = |from, to, path, _| path == ProbePath::Encrypted || (from, to) != ("a", "c");

@@ -31,6 +31,9 @@ pub struct HostFindings {
     pub clock_skew_secs: i64,
     /// The peers whose WireGuard tunnel completes no handshake.
     pub silent_tunnels: Vec<NodeId>,
+    /// The peers across a public network with which it still exchanges clear text.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cleartext_peers: Vec<NodeId>,
     /// The UDP port of the next WireGuard keys, if some peers are reached only with the earlier ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stalled_tunnel_port: Option<u16>,

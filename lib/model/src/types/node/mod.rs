@@ -237,9 +237,12 @@ pub struct NodeDescription {
     pub held_ports: Vec<HeldPort>,
     /// The texts of [`Self::conditions`]. `node inspect` shows them in the status.
     pub warnings: Vec<String>,
-    /// With which other nodes encrypt what they send to this one on encrypted networks, one for
-    /// each epoch (`swarm_agent_core::network_encryption`).
+    /// With which other nodes encrypt what they send to this one, one for each epoch
+    /// (`swarm_agent_core::network_encryption`).
     pub tunnel_keys: Vec<TunnelKey>,
+    /// The subnet of its data path address, if that is on a WireGuard or TUN/TAP interface.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub vpn_subnet: String,
     /// The multicast groups and floating addresses of its containers.
     pub announcements: super::Announcements,
     /// The addresses at which other machines reach the host.

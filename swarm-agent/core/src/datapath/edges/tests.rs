@@ -24,7 +24,7 @@ fn facts() -> LocalFacts {
         node: id("here"),
         network: HostNetwork::default(),
         interfaces: Vec::new(),
-        secure: BTreeMap::new(),
+        tunnels: crate::network_encryption::Tunnels::default(),
         allowed_sources: None,
         floating: BTreeMap::new(),
         held: BTreeMap::new(),

@@ -230,7 +230,7 @@ fn facts() -> LocalFacts {
             interface(Owner::Task(id('t')), 'n', 1, 5, 12),
             interface(Owner::Host, 'i', 0, 2, 13),
         ],
-        secure: BTreeMap::new(),
+        tunnels: crate::network_encryption::Tunnels::default(),
         allowed_sources: None,
         floating: BTreeMap::new(),
         held: BTreeMap::new(),

@@ -228,7 +228,7 @@ fn planned_for(allowed: &Rules, ports: &[BoundPort], foreign: &[Subnet]) -> Desi
         node: NodeId::default(),
         network: HostNetwork::default(),
         interfaces,
-        secure: BTreeMap::new(),
+        tunnels: crate::network_encryption::Tunnels::default(),
         allowed_sources: None,
         floating: BTreeMap::new(),
         held: BTreeMap::new(),

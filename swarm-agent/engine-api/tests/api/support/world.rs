@@ -234,6 +234,8 @@ impl State {
             default_address_pools: Vec::new(),
             subnet_size: 24,
             data_path_port: 4789,
+            tunnel_port: None,
+            encrypts_since: None,
             next_vni: 4097,
             user_root: None,
             next_dynamic_port: 30000,

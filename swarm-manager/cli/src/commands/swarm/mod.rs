@@ -8,7 +8,7 @@ mod unlock;
 mod update;
 
 use swarm_api::swarm::cluster::{CaConfig, ClusterSpec, Swarm};
-use swarm_model::network_options::ENCRYPTED_BY_DEFAULT;
+use swarm_model::{exposure, labels::volume, network_options::ENCRYPTED_BY_DEFAULT};
 
 use super::{Arguments, Command, handler, leaf, no_flags};
 use crate::app::App;
@@ -149,6 +149,12 @@ fn spec_flags() -> Vec<Flag> {
             "Encrypt new networks between nodes, unless they have the option encrypted=false",
         ),
         flag(
+            "trusted-subnets",
+            Kind::Text,
+            "Subnets, with commas between them, within each of which nodes need not encrypt (or \"none\")",
+        ),
+        flag("tunnel-port", Kind::Uint16, "UDP port of WireGuard"),
+        flag(
             "volume-policy",
             Kind::Text,
             "Policy for the volumes of services without the label swarm.volume.policy (\"auto\", \"keep\", \"move\", \"cache\", \"none\")",
@@ -199,12 +205,25 @@ fn merge_spec(spec: &mut ClusterSpec, matches: &Matches) {
         let labels = spec.labels.get_or_insert_default();
         labels.insert(ENCRYPTED_BY_DEFAULT.to_owned(), value);
     }
-    if let Some(policy) = matches.given_text("volume-policy") {
-        let labels = spec.labels.get_or_insert_default();
-        labels.insert(
-            swarm_model::labels::volume::POLICY.to_owned(),
-            policy.to_owned(),
-        );
+    let subnets = matches.given_text("trusted-subnets");
+    for (label, value) in [
+        (
+            volume::POLICY,
+            matches.given_text("volume-policy").map(String::from),
+        ),
+        (
+            exposure::TRUSTED,
+            subnets.map(|it| if it == "none" { "" } else { it }.into()),
+        ),
+        (
+            exposure::TUNNEL_PORT,
+            matches.uint("tunnel-port").map(|it| it.to_string()),
+        ),
+    ] {
+        if let Some(value) = value {
+            let labels = spec.labels.get_or_insert_default();
+            labels.insert(label.to_owned(), value);
+        }
     }
     merge_ca(&mut spec.ca_config, matches);
 }

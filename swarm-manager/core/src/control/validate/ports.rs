@@ -8,7 +8,7 @@ use swarm_model::{
     id::ServiceId,
     labels::traffic::Rules,
     store::{Conflict, Store},
-    types::{DYNAMIC_PORTS, PortConfig, Protocol, PublishMode, ServiceSpec},
+    types::{Cluster, DYNAMIC_PORTS, PortConfig, Protocol, PublishMode, ServiceSpec},
 };
 
 /// Most ports of one service. The service and each of its tasks store every port of a range, and
@@ -58,17 +58,12 @@ fn refuse(message: String) -> Result<(), ControlError> {
 fn check_own_ports(store: &Store, ports: &[PortConfig]) -> Result<(), ControlError> {
     let managers = store.members().filter_map(|node| node.manager.as_ref());
     let of_managers: BTreeSet<u16> = managers.map(|manager| manager.addr.port()).collect();
-    let is_data_path = |port: u16| {
-        let cluster = store.cluster();
-        // The two ports after it carry encrypted networks.
-        cluster
-            .is_some_and(|cluster| matches!(port.checked_sub(cluster.data_path_port), Some(0..=2)))
-    };
+    let of_nodes = store.cluster().map_or_default(Cluster::udp_ports);
     for config in ports {
         let port = config.published_port;
         let user = match config.protocol {
             Protocol::Tcp if of_managers.contains(&port) => "the swarm's managers",
-            Protocol::Udp if is_data_path(port) => "the swarm's data path",
+            Protocol::Udp if of_nodes.contains(&port) => "the swarm's data path",
             Protocol::Tcp | Protocol::Udp | Protocol::Sctp => continue,
         };
         let text = format!("port '{port}' is already in use by {user}");

@@ -51,13 +51,14 @@ pub struct Feed<T> {
     held: BTreeMap<ObjectId, Vec<(NetworkId, Ipv4Addr)>>,
     /// When the node, or one of its tasks, last changed.
     touched: BTreeMap<NodeId, u64>,
-    /// When every node's own part last changed: the ingress network appeared, a network vanished, or
-    /// a search for a volume began or ended.
+    /// When every node's own part last changed: the ingress network appeared, a network vanished,
+    /// a search for a volume began or ended, or the settings of encryption changed.
     all_touched: u64,
     /// The epoch of each volume, and the nodes that have a part in it.
     volumes: BTreeMap<String, (u64, Vec<NodeId>)>,
     managers: BTreeMap<NodeId, SocketAddr>,
     holders: Vec<AddressHolder>,
+    exposure: swarm_model::exposure::Settings,
     times: Option<HeartbeatTimes>,
     /// When the cluster object, a manager's address or the heartbeat times last changed.
     cluster_changed: u64,
@@ -145,6 +146,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             volumes: BTreeMap::new(),
             managers: BTreeMap::new(),
             holders: Vec::new(),
+            exposure: swarm_model::exposure::Settings::default(),
             times: None,
             cluster_changed: 0,
         }
@@ -246,7 +248,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             add(AssignmentKey::IngressAddress, fingerprint, &make);
         }
         let described = store.node(node).filter(|it| it.has_reported_addresses());
-        if let Some(own) = described.and_then(|node| view::peer(store, node)) {
+        if let Some(own) = described.and_then(|node| view::this_node(store, node)) {
             let fingerprint = Fingerprint::ThisNode(Box::new(own.clone()));
             let make = || Assignment::ThisNode(own.clone());
             add(AssignmentKey::ThisNode, fingerprint, &make);

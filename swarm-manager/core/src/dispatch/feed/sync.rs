@@ -119,6 +119,14 @@ impl<T: Clone + PartialEq> Feed<T> {
                 self.note_peer(store, node);
             }
         }
+
+        let exposure = swarm_model::exposure::Settings::of(store);
+        if self.exposure != exposure {
+            (self.exposure, self.all_touched) = (exposure, store.index());
+            for node in store.nodes() {
+                self.note_peer(store, &node.id);
+            }
+        }
     }
 
     fn note_bans(&mut self, store: &Store, number: u8) {

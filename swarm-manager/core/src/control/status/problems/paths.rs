@@ -10,6 +10,7 @@ use alloc::{
 
 use swarm_model::{
     agent_call::{NetworkProblem, PROBE_PORT},
+    exposure, feature_level,
     id::NodeId,
     network_options::is_encrypted,
     requests::{
@@ -18,7 +19,7 @@ use swarm_model::{
     },
     store::Store,
     time::Timestamp,
-    types::Node,
+    types::{Cluster, Node},
 };
 
 use super::{GRACE, is_ready, nodes::reported, subject};
@@ -67,17 +68,14 @@ impl<'a> Paths<'a> {
 
     /// One problem for each node that is cut off, and one for each faulty path between the others.
     pub(super) fn problems(&self, store: &Store) -> Vec<Problem> {
-        let port = store.cluster().map_or(0, |it| it.data_path_port);
-        let blocked = format!(
-            "no probe returns: a firewall may block UDP port {port} (VXLAN), or a node's own may block UDP port {PROBE_PORT} on swhost0"
-        );
         let (mut all, mut cut_off) = (Vec::new(), BTreeSet::new());
         for (id, node) in &self.nodes {
             let peers = self.unreached_by(node);
-            if peers.len() >= 2 {
-                let summary = format!("its overlay networks do not reach {}", some(&peers));
+            if let [first, _, ..] = peers[..] {
+                let blocked = cause_of_silence(store, [node, first]);
+                let summary = format!("its overlay networks do not reach {}", names(&peers));
                 let found = Problem::new(ProblemKind::CutOff, subject(node), summary);
-                all.push(found.because(&blocked).severe());
+                all.push(found.because(blocked).severe());
                 cut_off.insert(*id);
             }
         }
@@ -87,9 +85,12 @@ impl<'a> Paths<'a> {
             let mut ends = pair.map(|id| self.nodes[id]);
             ends.sort_by_key(|node| name(node));
             let (state, cause) = if is_broken {
-                ("is broken", blocked.as_str())
+                ("is broken", cause_of_silence(store, ends))
             } else {
-                ("loses packets", "a fifth or more of the probes are lost")
+                (
+                    "loses packets",
+                    "a fifth or more of the probes are lost".into(),
+                )
             };
             let summary = format!("the overlay path to {} {state}", name(ends[1]));
             all.push(Problem {
@@ -97,29 +98,79 @@ impl<'a> Paths<'a> {
                 ..Problem::new(ProblemKind::Path, subject(ends[0]), summary).because(cause)
             });
         }
-        all.extend(self.tunnels.iter().map(|pair| self.of_tunnel(*pair)));
+        all.extend(self.tunnels.iter().map(|pair| self.of_tunnel(store, *pair)));
+        all.extend((self.nodes.values()).filter_map(|node| self.of_cleartext(store, node)));
         all.extend(self.nodes.values().filter_map(|node| of_rotation(node)));
         all
     }
 
-    fn of_tunnel(&self, pair: [&NodeId; 2]) -> Problem {
+    fn of_tunnel(&self, store: &Store, pair: [&NodeId; 2]) -> Problem {
         let mut ends = pair.map(|id| self.nodes[id]);
         ends.sort_by_key(|node| name(node));
         let summary = format!("its encrypted networks do not reach {}", name(ends[1]));
         Problem::new(ProblemKind::Path, subject(ends[0]), summary)
-            .because("WireGuard completes no handshake: a firewall may block its UDP ports")
+            .because(cause_of_no_tunnel(store, ends))
             .severe()
     }
 
-    /// The names of the ready peers that a node has lost, if it hears none at all.
-    fn unreached_by(&self, node: &Node) -> Vec<String> {
+    /// The peers of an upgraded node that it has had no tunnel to yet.
+    fn of_cleartext(&self, store: &Store, node: &Node) -> Option<Problem> {
+        let peers = reported(node)?.cleartext_peers.iter();
+        let peers: Vec<&Node> = peers.filter_map(|id| self.nodes.get(id).copied()).collect();
+        let first = peers.iter().min_by_key(|peer| !is_too_old(peer))?;
+
+        let summary = format!(
+            "its traffic with {} crosses a public network in clear text",
+            names(&peers)
+        );
+        let problem = Problem::new(ProblemKind::Path, subject(node), summary);
+        let cause = cause_of_no_tunnel(store, [node, first]);
+        Some(problem.because(cause).severe())
+    }
+
+    /// The ready peers that a node has lost, if it hears none at all.
+    fn unreached_by(&self, node: &Node) -> Vec<&'a Node> {
         let found = reported(node).filter(|it| it.is_cut_off);
         let faults = found.into_iter().flat_map(|it| &it.paths);
         let peers = faults.filter_map(|it| self.nodes.get(&it.peer));
-        let mut names: Vec<String> = peers.map(|peer| name(peer).into()).collect();
-        names.sort();
-        names
+        peers.copied().collect()
     }
+}
+
+fn names(nodes: &[&Node]) -> String {
+    let mut names: Vec<String> = nodes.iter().map(|node| name(node).into()).collect();
+    names.sort();
+    some(&names)
+}
+
+fn is_too_old(node: &Node) -> bool {
+    (node.description.as_ref()).is_some_and(|it| it.feature_level < exposure::LEVEL)
+}
+
+fn is_public_pair(store: &Store, ends: [&Node; 2]) -> bool {
+    let settings = exposure::Settings::of(store);
+    let [one, other] = ends.map(|node| settings.exposure(node));
+    one.needs_tunnel(&other)
+}
+
+fn cause_of_silence(store: &Store, ends: [&Node; 2]) -> String {
+    if is_public_pair(store, ends) {
+        return cause_of_no_tunnel(store, ends);
+    }
+    let port = store.cluster().map_or(0, |it| it.data_path_port);
+    format!(
+        "no probe returns: a firewall may block UDP port {port} (VXLAN), or a node's own may block UDP port {PROBE_PORT} on swhost0"
+    )
+}
+
+fn cause_of_no_tunnel(store: &Store, ends: [&Node; 2]) -> String {
+    let old = ends.into_iter().find(|node| is_too_old(node));
+    if let Some(old) = old.filter(|_| is_public_pair(store, ends)) {
+        let release = feature_level::release(exposure::LEVEL);
+        return format!("{} needs version {release} to encrypt it", name(old));
+    }
+    let ports = exposure::name_ports(&store.cluster().map_or_default(Cluster::tunnel_ports));
+    format!("WireGuard gets no reply: a firewall may block {ports} between the nodes")
 }
 
 fn of_rotation(node: &Node) -> Option<Problem> {
