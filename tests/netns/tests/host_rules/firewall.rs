@@ -45,7 +45,7 @@ impl Site {
         let swarm = Swarm { lab };
         swarm
             .run(&format!(
-                "swarm init --dispatcher-heartbeat=1m --advertise-addr={one}"
+                "swarm init --dispatcher-heartbeat=1m --trusted-subnets=2001:db8::/32 --advertise-addr={one}"
             ))
             .unwrap();
         let (token, own) = (

@@ -19,13 +19,13 @@ use swarm_testkit::{
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, run_with_stdin};
 
 /// The suffixes of the binaries of an old and a newer Docker.
-const OLD: &str = "";
+pub(crate) const OLD: &str = "";
 const NEW: &str = "-new";
 
 /// Docker's swarm and ours, on the same hosts. Host 1 manages both.
-struct Both {
+pub(crate) struct Both {
     daemons: Vec<Dockerd>,
-    swarm: Swarm,
+    pub(crate) swarm: Swarm,
     releases: &'static [&'static str],
 }
 
@@ -36,7 +36,15 @@ impl Both {
 
     /// Calls `prepare` when Docker has its swarm, and we have none.
     fn up_after(releases: &'static [&'static str], prepare: fn(&Self)) -> Self {
-        let mut lab = Lab::start(&Plan::from_environment(releases.len()).unwrap()).unwrap();
+        Self::on(
+            &Plan::from_environment(releases.len()).unwrap(),
+            releases,
+            prepare,
+        )
+    }
+
+    pub(crate) fn on(plan: &Plan, releases: &'static [&'static str], prepare: fn(&Self)) -> Self {
+        let mut lab = Lab::start(plan).unwrap();
         let start = |(host, release)| {
             let binary = format!("dockerd{release}");
             Dockerd::beside(host, Path::new(&binary), lab.registry()).unwrap()
@@ -86,7 +94,7 @@ impl Both {
         client
     }
 
-    fn docker(&self, number: usize, line: &str) -> String {
+    pub(crate) fn docker(&self, number: usize, line: &str) -> String {
         run(self.client(number).args(line.split(' ')))
             .unwrap()
             .trim()
@@ -110,7 +118,7 @@ impl Both {
     }
 
     /// Waits until Docker's services have these numbers of tasks.
-    fn until_docker_runs(&self, expected: &[&str]) {
+    pub(crate) fn until_docker_runs(&self, expected: &[&str]) {
         let listed = wait::until("Docker's services", CONVERGE_TIMEOUT * 2, || {
             let listed = self.docker(1, "service ls --format {{.Name}}={{.Replicas}}");
             ensure!(listed.lines().eq(expected.iter().copied()), "{listed}");

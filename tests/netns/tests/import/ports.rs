@@ -28,7 +28,14 @@ fn the_swarm_takes_the_usual_ports_when_docker_has_freed_them() {
         }
     };
     is_connected();
-    let update = ["swarm", "update", "--data-path-port", "4789"];
+    let update = [
+        "swarm",
+        "update",
+        "--data-path-port",
+        "4789",
+        "--tunnel-port",
+        "7946",
+    ];
     assert_says(
         &refusal(both.host(1), &update),
         &["port 4789/udp is in use on node"],

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs,
     net::{Ipv4Addr, SocketAddr, TcpStream},
+    process::Command,
     thread,
     time::Duration,
 };
@@ -14,12 +15,15 @@ use swarm_testkit::{
     netns::{Netns, run},
     wait,
 };
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, until_page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, run_with_stdin, until_page};
+
+use crate::import::{Both, OLD};
 
 /// How long a connection is tried that must not open.
 const REFUSED_AFTER: Duration = Duration::from_secs(1);
-/// The published ports of [`STACK`], and those on which its tasks listen.
-const PORTS: [u16; 6] = [80, 9000, 8080, 8081, 8082, 8083];
+/// The published ports of [`STACK`] and of the imported service, and those on which tasks listen.
+const PORTS: [u16; 7] = [80, 9000, 8080, 8081, 8082, 8083, 8084];
+const SECRET: &str = "planted-secret";
 
 /// `blog` is public, and `db` is on loopback. `vault` has no way out, and `batch` no network.
 const STACK: &str = "
@@ -87,10 +91,10 @@ fn deploy(swarm: &Swarm) {
 }
 
 /// Scans every node from outside, from itself and from `blog`, and the other tasks from `blog`.
-fn assert_open(swarm: &Swarm, public: &[u16]) {
+fn assert_open(swarm: &Swarm, public: &[u16], local: &[u16]) {
     let blog = task_of(swarm, "blog").netns();
     for host in swarm.lab.hosts() {
-        until_open(host.netns(), Ipv4Addr::LOCALHOST, &[8080, 8081, 8082, 8083]);
+        until_open(host.netns(), Ipv4Addr::LOCALHOST, local);
         until_open(&swarm.lab.client(), host.ip(), public);
         until_open(&blog, host.ip(), public);
     }
@@ -103,17 +107,76 @@ fn assert_open(swarm: &Swarm, public: &[u16]) {
     }
 }
 
+/// Docker's service publishes 8084, which `DOCKER-USER` admits only from an office.
+fn import_a_restricted_service(both: &Both) {
+    let lab = &both.swarm.lab;
+    let flags = "--detach --name office --stop-grace-period 0s --publish 8084:80";
+    both.docker(1, &format!("service create {flags} {}", lab.web_image()));
+    both.until_docker_runs(&["office=1/1"]);
+
+    let rule = "-I DOCKER-USER -p tcp -m conntrack --ctorigdstport 8084 --ctdir ORIGINAL ! -s 192.0.2.0/24 -j DROP";
+    for host in lab.hosts() {
+        host.exec("iptables", &rule.split(' ').collect::<Vec<_>>())
+            .unwrap();
+    }
+    both.swarm.run("import docker --all").unwrap();
+}
+
+/// A health check prints [`SECRET`], and a user types it in place of a command.
+fn mishandle_a_secret(swarm: &Swarm) {
+    let create = ["secret", "create", "key", "-"];
+    let created = run_with_stdin(swarm.manager().swarm_command(), &create, SECRET).unwrap();
+    assert!(created.status.success(), "{created:?}");
+    swarm.start("quiet", 2, "--secret=key").unwrap();
+    swarm
+        .run(&format!("service exec quiet {SECRET}"))
+        .unwrap_err();
+
+    let flags = "service create --detach --name=loud --secret=key --health-interval=100ms --restart-condition=none";
+    let (probe, image) = (
+        "--health-cmd=busybox cat /run/secrets/key; exit 1",
+        swarm.lab.web_image(),
+    );
+    let words: Vec<&str> = flags.split(' ').chain([probe, &image]).collect();
+    swarm.manager().swarm(&words).unwrap();
+    let has_failed = || {
+        swarm
+            .run("service ps --no-trunc loud")
+            .is_ok_and(|it| it.contains("[redacted]"))
+    };
+    wait::until_true("the health check to fail", CONVERGE_TIMEOUT, has_failed).unwrap();
+}
+
+/// Searches the files of the hosts and of their containerd, without the tasks' own mounts.
+fn files_with_the_secret(swarm: &Swarm) -> String {
+    let mut find = Command::new("find");
+    find.arg(swarm.lab.directory())
+        .args(["-xdev", "-type", "f"]);
+    let found = find
+        .args(["-exec", "grep", "-lsF", SECRET, "{}", "+"])
+        .output();
+    String::from_utf8(found.unwrap().stdout).unwrap()
+}
+
 #[test]
-fn a_scan_finds_only_the_opened_ports_after_a_rollback_a_deployment_and_a_restart() {
-    let mut swarm = Swarm::up(2).unwrap();
-    deploy(&swarm);
-    assert_open(&swarm, &[8080, 8082, 8083]);
-    let status = format!("/proc/{}/status", task_of(&swarm, "batch").pid);
+fn a_scan_finds_only_the_opened_ports_after_an_import_a_rollback_a_deployment_and_a_restart() {
+    let plan = Plan::from_environment(2).unwrap().public();
+    let mut both = Both::on(&plan, &[OLD, OLD], |_| {});
+    let swarm = &both.swarm;
+    deploy(swarm);
+    assert_open(swarm, &[8080, 8082, 8083], &PORTS[2..6]);
+    let status = format!("/proc/{}/status", task_of(swarm, "batch").pid);
     assert!(
         fs::read_to_string(status)
             .unwrap()
             .contains("NoNewPrivs:\t1")
     );
+
+    mishandle_a_secret(swarm);
+
+    import_a_restricted_service(&both);
+    let swarm = &mut both.swarm;
+    assert_open(swarm, &[8080, 8082, 8083], &PORTS[2..]);
 
     let failing = "--label-add swarm.traffic.allow=192.0.2.7 --args false site_admin";
     swarm
@@ -122,20 +185,21 @@ fn a_scan_finds_only_the_opened_ports_after_a_rollback_a_deployment_and_a_restar
     let state = || swarm.run("service inspect --format {{.UpdateStatus.State}} site_admin");
     let is_back = || state().is_ok_and(|state| state.contains("rollback_completed"));
     wait::until_true("the rollback", CONVERGE_TIMEOUT, is_back).unwrap();
-    assert_open(&swarm, &[8080, 8083]);
+    assert_open(swarm, &[8080, 8083], &PORTS[2..]);
 
-    deploy(&swarm);
-    assert_open(&swarm, &[8080, 8083]);
+    deploy(swarm);
+    assert_open(swarm, &[8080, 8083], &PORTS[2..]);
 
     let worker = swarm.lab.host_mut(2);
     worker.kill_agent().unwrap();
     worker.spawn_agent().unwrap();
-    assert_open(&swarm, &[8080, 8083]);
+    assert_open(swarm, &[8080, 8083], &PORTS[2..]);
 
     swarm
         .run("service update --detach --label-rm swarm.traffic.allow site_admin")
         .unwrap();
-    assert_open(&swarm, &[8080, 8082, 8083]);
+    assert_open(swarm, &[8080, 8082, 8083], &PORTS[2..]);
+    assert_eq!(files_with_the_secret(swarm), "");
 }
 
 #[test]

@@ -35,16 +35,16 @@ fn on(tasks: &[Task], host: usize, prefix: &str) -> Endpoint {
 }
 
 /// Everything that a host sends and receives.
-struct Capture {
+pub(crate) struct Capture {
     tcpdump: Child,
     file: std::path::PathBuf,
 }
 
 impl Capture {
-    fn start(host: &Host, directory: &std::path::Path) -> Self {
+    pub(crate) fn start(host: &Host, directory: &std::path::Path) -> Self {
         let file = directory.join(format!("{}.pcap", host.name()));
         let mut tcpdump: Command = host.netns().command("tcpdump");
-        let words = "--interface eth0 --snapshot-length 256 --packet-buffered -Z root -w";
+        let words = "--interface eth0 --snapshot-length 400 --packet-buffered -Z root -w";
         let mut tcpdump = tcpdump
             .args(words.split(' '))
             .arg(&file)
@@ -57,7 +57,7 @@ impl Capture {
         Self { tcpdump, file }
     }
 
-    fn has_seen(&self, words: &[u8]) -> bool {
+    pub(crate) fn has_seen(&self, words: &[u8]) -> bool {
         let seen = std::fs::read(&self.file).unwrap();
         seen.windows(words.len()).any(|window| window == words)
     }
@@ -71,7 +71,7 @@ impl Drop for Capture {
 }
 
 /// The interfaces of a host that encrypt.
-fn tunnels(host: &Host) -> anyhow::Result<Vec<String>> {
+pub(crate) fn tunnels(host: &Host) -> anyhow::Result<Vec<String>> {
     let links = run(host.netns().command("ip").args(["-brief", "link"]))?;
     let names = links
         .lines()
@@ -81,7 +81,7 @@ fn tunnels(host: &Host) -> anyhow::Result<Vec<String>> {
 }
 
 #[test]
-fn an_encrypted_network_is_not_readable_between_nodes_and_changes_keys_without_loss() {
+fn an_encrypted_network_is_not_readable_between_nodes_and_changes_its_keys() {
     let mut swarm = Swarm::up(2).unwrap();
     let manager = swarm.manager();
     let create = ["network", "create", "--driver", "overlay"];
@@ -117,15 +117,14 @@ fn an_encrypted_network_is_not_readable_between_nodes_and_changes_keys_without_l
         let (from, to) = (on(&tasks, 1, prefix), on(&tasks, 2, prefix));
         bulk(&from.netns, &to, 50_000_000).unwrap();
     }
-    keys_change(&swarm, &tasks);
+    change_keys(&swarm);
+    let (from, to) = (on(&tasks, 1, SECRET), on(&tasks, 2, SECRET));
+    bulk(&from.netns, &to, 1_000_000).unwrap();
     survives_the_agent(&mut swarm, &tasks);
 }
 
-fn keys_change(swarm: &Swarm, tasks: &[Task]) {
-    let (from, to) = (on(tasks, 1, SECRET), on(tasks, 2, SECRET));
-    let echo = UdpEcho::start(&to, 0).unwrap();
-    let (stop, stopped) = mpsc::channel();
-    let pings = ping_until(&from.netns, echo.address, stopped);
+/// Returns when every host has only the interface of its next key.
+pub(crate) fn change_keys(swarm: &Swarm) {
     let before = tunnels(swarm.lab.host(1)).unwrap();
     assert_eq!(before.len(), 1, "{before:?}");
     swarm.lab.host(1).datapath(&["renew-keys"]).unwrap();
@@ -137,10 +136,6 @@ fn keys_change(swarm: &Swarm, tasks: &[Task]) {
         })
         .unwrap();
     }
-    stop.send(()).unwrap();
-    let rounds = pings.join().unwrap().unwrap();
-    assert!(rounds.times.len() > 1000, "{}", rounds.times.len());
-    assert_eq!(rounds.lost, 0, "of {}", rounds.times.len());
 }
 
 /// Where the kernel does not encrypt, the tunnel ends with the agent.

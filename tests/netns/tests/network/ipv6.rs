@@ -337,7 +337,9 @@ fn a_swarm_runs_on_hosts_without_ipv4() {
         host.exec("ip", &["-4", "address", "flush", "dev", "eth0"])
             .unwrap();
     }
-    swarm.run("swarm init").unwrap();
+    swarm
+        .run("swarm init --trusted-subnets=2001:db8::/32")
+        .unwrap();
     let manager = SocketAddr::from((ipv6_of(swarm.manager().ip()), 2377)).to_string();
     let token = swarm.run("swarm join-token --quiet manager").unwrap();
     swarm
@@ -346,7 +348,14 @@ fn a_swarm_runs_on_hosts_without_ipv4() {
         .swarm(&["swarm", "join", "--token", token.trim(), &manager])
         .unwrap();
 
-    for (name, flags, port) in [("plain", "", 8080), ("secret", "--opt=encrypted", 8081)] {
+    for (name, flags, port) in [
+        ("plain", "", 8080),
+        ("secret", "--opt=encrypted", 8081),
+        ("public", "", 8082),
+    ] {
+        if name == "public" {
+            swarm.run("swarm update --trusted-subnets=").unwrap();
+        }
         swarm
             .run(&format!("network create -d overlay --ipv6 {flags} {name}"))
             .unwrap();

@@ -18,6 +18,7 @@ pub(crate) mod offloads;
 pub(crate) mod overlay;
 mod plugins;
 pub(crate) mod policy;
+pub(crate) mod public_nodes;
 pub(crate) mod published_ports;
 pub(crate) mod routing_mesh;
 pub(crate) mod socket_lb;

@@ -6,7 +6,7 @@ mod guide;
 mod matrix;
 mod network_test;
 mod reports;
-mod status;
+pub(crate) mod status;
 mod trace;
 
 use std::{

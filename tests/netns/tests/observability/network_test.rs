@@ -133,7 +133,7 @@ fn a_network_test_names_a_blocked_port_blocked_wireguard_and_an_mtu_black_hole()
     let swarm = Swarm::up(3).unwrap();
     swarm.lab.drop_matching(1, 2, VXLAN).unwrap();
     for (from, to) in [(2, 3), (3, 2)] {
-        let wireguard = "udp dport 4790-4791";
+        let wireguard = "udp dport 7946";
         swarm.lab.drop_matching(from, to, wireguard).unwrap();
     }
     let long = "meta l4proto udp ip length > 1400";
@@ -141,7 +141,7 @@ fn a_network_test_names_a_blocked_port_blocked_wireguard_and_an_mtu_black_hole()
     let expected = [
         "UDP port 4789 (VXLAN) is blocked from host1 to host2. ",
         "MTU black hole from host3 to host1: packets longer than 1400 bytes ",
-        "UDP ports 4790 and 4791 (WireGuard) are blocked between host2 and host3, ",
+        "WireGuard is blocked between host2 and host3, ",
     ];
     check_problems(&finish(start(swarm.manager()), 1), &expected, 4 + 6 + 2);
 }

@@ -17,7 +17,7 @@ use super::Running;
 const FINDING_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Waits until the problems are exactly those whose lines `KIND NAME: SUMMARY: CAUSE` begin so.
-fn until_problems(host: &Host, wanted: &[&str]) -> Value {
+pub(crate) fn until_problems(host: &Host, wanted: &[&str]) -> Value {
     wait::until(&format!("{wanted:?}"), FINDING_TIMEOUT, || {
         let output = host
             .swarm_command()
@@ -75,10 +75,7 @@ fn background_probes_find_a_blocked_path_and_a_node_that_is_cut_off() {
 fn a_blocked_tunnel_and_a_closed_port_are_problems_until_they_end() {
     let swarm = Swarm::up(2).unwrap();
     for (from, to) in [(1, 2), (2, 1)] {
-        swarm
-            .lab
-            .drop_matching(from, to, "udp dport 4790-4791")
-            .unwrap();
+        swarm.lab.drop_matching(from, to, "udp dport 7946").unwrap();
     }
     swarm
         .run("network create --driver overlay --opt encrypted app")

@@ -28,6 +28,7 @@ const KEPT: &str = "kept";
 pub(super) struct Slot {
     number: u8,
     pub(super) directory: PathBuf,
+    pub(super) is_public: bool,
 }
 
 impl Slot {
@@ -35,6 +36,7 @@ impl Slot {
         Self {
             number,
             directory: Path::new(DIRECTORY).join(number.to_string()),
+            is_public: false,
         }
     }
 
@@ -48,7 +50,8 @@ impl Slot {
     }
 
     pub(super) const fn ip(&self, last: u8) -> Ipv4Addr {
-        Ipv4Addr::new(10, 77, self.number, last)
+        let [first, second] = if self.is_public { [198, 18] } else { [10, 77] };
+        Ipv4Addr::new(first, second, self.number, last)
     }
 
     fn owner(&self) -> PathBuf {

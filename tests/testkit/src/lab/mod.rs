@@ -54,6 +54,8 @@ use crate::netns::{self, Netns};
 pub enum Underlay {
     /// Hosts, client and registry on one switch.
     Switch,
+    /// The same in 198.18.N.0/24, which is no private range.
+    Public,
     /// Two hosts back to back on one cable, the registry on the first: for measuring.
     Cable,
 }
@@ -90,6 +92,13 @@ impl Plan {
         Self::with_binaries(hosts, &agent, &manager)
     }
 
+    /// The same hosts with public addresses.
+    #[must_use]
+    pub const fn public(mut self) -> Self {
+        self.underlay = Underlay::Public;
+        self
+    }
+
     fn with_binaries(hosts: usize, agent: &str, manager: &str) -> anyhow::Result<Self> {
         let binary = |variable: &str| {
             std::env::var_os(variable)
@@ -123,7 +132,8 @@ impl Lab {
     /// Takes down what killed runs left, then starts a lab without agents.
     pub fn start(plan: &Plan) -> anyhow::Result<Self> {
         remove_stale()?;
-        let claim = Claim::new()?;
+        let mut claim = Claim::new()?;
+        claim.slot.is_public = plan.underlay == Underlay::Public;
         evidence::request(&claim.slot, plan)?;
         let network = network::build(&claim.slot, plan)?;
         let registry = Registry::start(&claim.slot, network.registry, network.registry_ip)?;

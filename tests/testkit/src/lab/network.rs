@@ -27,7 +27,7 @@ pub(super) fn build(slot: &Slot, plan: &Plan) -> anyhow::Result<Network> {
         hosts.push((netns, slot.ip(BEFORE_HOSTS + number)));
     }
     match plan.underlay {
-        Underlay::Switch => switch(slot, hosts),
+        Underlay::Switch | Underlay::Public => switch(slot, hosts),
         Underlay::Cable => cable(slot, hosts),
     }
 }

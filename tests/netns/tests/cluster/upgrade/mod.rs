@@ -5,6 +5,7 @@ mod floor;
 mod flow_table;
 mod placement;
 mod programs;
+mod public_nodes;
 mod state;
 mod stopped;
 
