@@ -1,11 +1,12 @@
 //! Part of `cargo xtask test arm64`: an emulated arm64 worker in the swarm of this machine's
-//! manager. Its kernel is 6.1 and it has a NIC with LRO, which no host of a lab can show.
+//! manager. Its kernel is 6.1 with WireGuard, and it has a NIC with LRO, which no host of a lab can show.
 
 #![expect(clippy::print_stdout, reason = "the report of a test run")]
 
 mod guest;
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     net::Ipv4Addr,
     path::{Path, PathBuf},
@@ -17,7 +18,7 @@ use anyhow::{Context as _, ensure};
 use clap::Parser;
 use swarm_testkit::{
     http,
-    lab::{Lab, Layer, Start, busybox, write_script},
+    lab::{Lab, Layer, Plan, Start, busybox, write_script},
     supervise, wait,
 };
 use swarm_tests_netns::Swarm;
@@ -31,7 +32,7 @@ const SERVICES: [(&str, &str, u16); 2] = [("host1", "x86_64", 8001), ("arm", "aa
 
 type Step = fn(&Swarm, &Guest) -> anyhow::Result<()>;
 
-const STEPS: [(&str, Step); 7] = [
+const STEPS: [(&str, Step); 8] = [
     ("the machine boots, and passes its check", check),
     ("it joins an x86-64 manager", join),
     (
@@ -44,6 +45,10 @@ const STEPS: [(&str, Step); 7] = [
         platforms,
     ),
     ("a reservation protects its task under cgroup v2", memory),
+    (
+        "the kernel's WireGuard loses no packet while the agent restarts",
+        tunnel,
+    ),
     ("LRO is off until a later agent leaves", lro),
 ];
 
@@ -63,7 +68,10 @@ fn main() -> anyhow::Result<ExitCode> {
     if !options.supervised {
         return supervise::run_self();
     }
-    let (swarm, console) = (Swarm::up(1)?, options.root.with_extension("log"));
+    let swarm = Swarm::on(Lab::start(&Plan::from_environment(1)?.public())?)?;
+    // The steps before `tunnel` have clear text.
+    swarm.run("swarm update --trusted-subnets=0.0.0.0/0")?;
+    let console = options.root.with_extension("log");
     let guest = Guest::boot(
         &swarm.lab,
         &options.root,
@@ -224,13 +232,61 @@ fn memory(swarm: &Swarm, guest: &Guest) -> anyhow::Result<()> {
     swarm.run("service rm db neighbour small").map(drop)
 }
 
-fn lro(_: &Swarm, guest: &Guest) -> anyhow::Result<()> {
-    let offloads = || guest.sh("ethtool -k eth1");
-    until_prints("large-receive-offload: off", offloads)?;
+fn restart_agent(guest: &Guest) -> anyhow::Result<()> {
     guest.sh("kill -9 $(cat /agent.pid)")?;
     until_prints("", || guest.sh("test ! -e /proc/$(cat /agent.pid)"))?;
     guest.sh(START_AGENT)?;
-    until_prints("Swarm: active", || guest.sh("swarm-manager info"))?;
+    until_prints("Swarm: active", || guest.sh("swarm-manager info"))
+}
+
+/// The task of host 1 pings that of the machine, through the tunnel between their public addresses.
+fn tunnel(swarm: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    swarm.run("swarm update --trusted-subnets=")?;
+    until_prints("swcrypt", || guest.sh("ip link show type wireguard"))?;
+    swarm.run("network test")?;
+
+    let task = swarm.tasks()?.remove(0);
+    let peer = task.resolve("tasks.arm")?[0].to_string();
+    let log = swarm.lab.directory().join("pings");
+    let mut ping = task.netns().command("busybox");
+    ping.args(["ping", "-i", "0.02", &peer]);
+    let mut ping = ping.stdout(File::create(&log)?).spawn()?;
+    let restarted = restart_between_replies(swarm, guest, &log);
+    ping.kill()?;
+    ping.wait()?;
+    restarted?;
+
+    let replies = replies(&log)?;
+    let lost = replies.last().map_or(0, |last| last + 1 - replies.len());
+    ensure!(lost == 0, "{lost} lost beside {} replies", replies.len());
+    println!("        {} pings, none lost", replies.len());
+    Ok(())
+}
+
+fn restart_between_replies(swarm: &Swarm, guest: &Guest, log: &Path) -> anyhow::Result<()> {
+    let more_replies = || {
+        let before = replies(log)?.len();
+        let has_more = || replies(log).is_ok_and(|now| now.len() > before + 200);
+        wait::until_true("more replies", TIMEOUT, has_more)
+    };
+
+    more_replies()?;
+    restart_agent(guest)?;
+    until_prints("", || swarm.run("service exec arm busybox true"))?;
+    more_replies()
+}
+
+/// The sequence numbers in the whole lines of ping's output.
+fn replies(log: &Path) -> anyhow::Result<BTreeSet<usize>> {
+    let text = fs::read_to_string(log)?;
+    let number = |line: &str| line.split_once("seq=")?.1.split_once(' ')?.0.parse().ok();
+    Ok(text.lines().filter_map(number).collect())
+}
+
+fn lro(_: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    let offloads = || guest.sh("ethtool -k eth1");
+    until_prints("large-receive-offload: off", offloads)?;
+    restart_agent(guest)?;
     guest.sh("swarm-manager swarm leave")?;
     until_prints("large-receive-offload: on", offloads)
 }
