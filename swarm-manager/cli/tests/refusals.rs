@@ -77,6 +77,8 @@ const OURS: &[&str] = &[
     "--memory-swappiness",
     "--progress-deadline",
     "--translate",
+    "--trusted-subnets",
+    "--tunnel-port",
     "--volume-policy",
 ];
 /// Flags that have no effect here, so that our help texts leave them out.
