@@ -17,6 +17,7 @@ use crate::commands::secret_config;
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
 use crate::format::escape;
+use crate::values::entrypoint;
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     // Wrong flags are refused here, before the first request.
@@ -86,6 +87,12 @@ pub(super) fn new_spec(matches: &Matches) -> Result<ServiceSpec, CliError> {
         ..ServiceSpec::default()
     };
     table::apply(&mut spec, &Given::new(matches))?;
+
+    // An empty entrypoint removes the image's. In an update it is Docker's way back to that.
+    if matches.changed("entrypoint") {
+        let command = &mut super::flags::spec_fields::container(&mut spec).command;
+        *command = entrypoint(std::mem::take(command));
+    }
     let is_job = spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some();
     if is_job && (spec.update_config.is_some() || spec.rollback_config.is_some()) {
         return Err(CliError::refused(

@@ -21,18 +21,8 @@ use swarm_model::types::{FileKind, GenericResource};
 use super::row::{Edit, Given, read_all};
 use super::spec_fields::{container, reservations};
 use crate::error::{CliError, Outcome};
-use crate::flags::{Field, Kind, Matches};
-use crate::values::{attachment, capabilities_of, entrypoint, env_file, file, key, ulimit};
-
-/// An empty entrypoint of a new service removes the image's. In an update it is Docker's way back to
-/// the image's.
-pub(super) fn new_entrypoint(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
-    if let Some(text) = given.matches.given_text("entrypoint") {
-        let words = Field::read(Kind::Words, text).map_err(CliError::refused)?;
-        container(spec).command = entrypoint(words);
-    }
-    Ok(())
-}
+use crate::flags::Matches;
+use crate::values::{attachment, capabilities_of, env_file, file, key, ulimit};
 
 /// The mode of a new service, without its counts.
 pub(in crate::commands::service) fn mode(matches: &Matches) -> Result<ServiceMode, CliError> {

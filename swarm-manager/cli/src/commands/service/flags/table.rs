@@ -25,11 +25,6 @@ const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of this sw
 const ISOLATION: Flag = flag("isolation", Kind::Text, "")
     .default("default")
     .refused(WINDOWS);
-const ENTRYPOINT: Flag = flag(
-    "entrypoint",
-    Kind::Words,
-    "Overwrite the default ENTRYPOINT of the image",
-);
 
 #[rustfmt::skip] // one flag per line
 #[expect(clippy::too_many_lines, reason = "a table")]
@@ -76,8 +71,7 @@ fn rows() -> Vec<Row> {
         option(flag("dry-run", Kind::Bool, "Show task placement and scheduling errors without creating the service")).create_only(),
         option(plan::DRY_RUN).update_only(),
         field(flag("endpoint-mode", Kind::Lower, "Endpoint mode (vip or dnsrr)").default("vip"), |s| &mut endpoint(s).mode),
-        both([ENTRYPOINT], edits::new_entrypoint).create_only(),
-        field(ENTRYPOINT, |s| &mut container(s).command).update_only(),
+        field(flag("entrypoint", Kind::Words, "Overwrite the default ENTRYPOINT of the image"), |s| &mut container(s).command),
         Row::new([
             flag("env", Kind::Env, "Set environment variables").short('e'),
             flag("env-file", ANY, "Read in a file of environment variables"),

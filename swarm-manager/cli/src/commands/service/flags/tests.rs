@@ -219,6 +219,15 @@ fn flags_of_a_new_service_have_their_fields() {
 }
 
 #[test]
+fn an_empty_entrypoint_removes_the_images_and_in_an_update_brings_it_back() {
+    let command = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Command"].clone();
+    let spec = created(&["--entrypoint", "", "busybox"]).unwrap();
+    assert_eq!(command(&spec), json!([""]));
+    let spec = updated(&spec, &["--entrypoint", ""]).unwrap();
+    assert_eq!(command(&spec), Value::Null);
+}
+
+#[test]
 fn flags_that_contradict_each_other_are_refused() {
     for (words, text) in [
         (
