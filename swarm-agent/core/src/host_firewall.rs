@@ -12,7 +12,7 @@ const FIREWALLD: &str = "INPUT_ZONES";
 /// In the listing of nftables, if that is firewalld's backend.
 const FIREWALLD_TABLE: &str = r#""firewalld""#;
 
-/// What to do about the rules that published ports bypass.
+/// The advice for a host with rules that published ports bypass.
 pub(crate) const ADVICE: &str = "use allow-lists and `swarm-manager ban` for published ports";
 
 /// A host's rules. It is cheap to clone and to compare with a clone.

@@ -49,7 +49,7 @@ pub fn host_root(spec: &ServiceSpec) -> Option<String> {
     Some(format!("mounts {path} of its host"))
 }
 
-/// What a mount takes from the host, unless that is harmless.
+/// The host's path that a mount exposes, unless that is harmless.
 fn opening_path(mount: &Mount) -> Option<&str> {
     let given = match &mount.kind {
         MountKind::Bind(bind) => &bind.source,

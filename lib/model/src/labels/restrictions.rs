@@ -9,7 +9,7 @@ use crate::types::{Labels, ServiceSpec};
 /// The label with the names of the restrictions that a stack's service has got by hand.
 pub const BY_HAND: &str = "swarm.stack.by-hand";
 
-/// Who sends the update of a service.
+/// The origin of a service's update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sender {
     /// A client that has edited the stored specification.

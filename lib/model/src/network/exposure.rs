@@ -42,7 +42,7 @@ impl Exposure {
     }
 }
 
-/// What a swarm says about the traffic between its nodes.
+/// A swarm's settings for encryption between its nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     /// `None` while a manager of an earlier release may lead, which would end the encryption.
@@ -53,7 +53,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Those of a store's swarm.
+    /// Reads the settings from the store's cluster.
     pub fn of(store: &Store) -> Self {
         let Some(cluster) = store.cluster().filter(|it| it.feature_level >= LEVEL) else {
             return Self::default();

@@ -26,7 +26,7 @@ pub enum Transport {
     Encrypted,
 }
 
-/// What the data path knows of a node's tunnels.
+/// A node's WireGuard tunnels, as the data path's plan needs them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tunnels {
     /// The interface that encrypts what is sent to each peer.
