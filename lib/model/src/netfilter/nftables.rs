@@ -44,8 +44,10 @@ pub fn needed_sets(listing: &str) -> Vec<[String; 3]> {
 /// The sets of sources that a rule accepts, or excepts from its verdict.
 fn admitted_sets(rule: &Value) -> impl Iterator<Item = String> {
     let statements = items(&rule["expr"]);
-    let mut verdicts = statements.iter().filter_map(|it| verdict(rule, it));
-    let accepts = verdicts.any(|it| matches!(it, Verdict::Accept | Verdict::Return));
+    let mut verdicts = statements
+        .iter()
+        .filter_map(|statement| verdict(rule, statement));
+    let accepts = verdicts.any(|found| matches!(found, Verdict::Accept | Verdict::Return));
 
     let tests = statements.iter().map(|statement| &statement["match"]);
     tests
@@ -155,7 +157,10 @@ fn parse_rule(rule: &Value, sets: &Sets<'_>) -> Vec<Rule> {
             return entries.collect();
         } else if let Some(rule) = new(matches.clone(), statement) {
             return vec![rule];
-        } else if statement.get("limit").is_some_and(|it| it["inv"] != true) {
+        } else if statement
+            .get("limit")
+            .is_some_and(|limit| limit["inv"] != true)
+        {
             matches.push(Test::WithinLimit.into());
         } else if !["counter", "log"]
             .iter()

@@ -198,14 +198,24 @@ impl<'a> Walk<'a> {
 
     /// The host's addresses to which a client connects: those in its subnet, or else all.
     fn destinations(&self, client: IpAddr) -> Vec<IpAddr> {
-        let all = self.host.addresses.iter().filter(|it| !it.is_loopback());
-        let subnets = self.host.routes.iter().map(|it| IpNet::from(it.subnet));
-        let subnets = subnets.filter(|it| it.prefix_len() > 0 && it.contains(&client));
+        let all = self
+            .host
+            .addresses
+            .iter()
+            .filter(|address| !address.is_loopback());
+        let subnets = self
+            .host
+            .routes
+            .iter()
+            .map(|route| IpNet::from(route.subnet));
+        let subnets = subnets.filter(|subnet| subnet.prefix_len() > 0 && subnet.contains(&client));
         let subnet = subnets.max_by_key(IpNet::prefix_len);
 
         let is_near = |address: &&IpAddr| subnet.is_some_and(|subnet| subnet.contains(*address));
         let has_near = all.clone().any(|address| is_near(&address));
-        all.filter(|it| !has_near || is_near(it)).copied().collect()
+        all.filter(|address| !has_near || is_near(address))
+            .copied()
+            .collect()
     }
 
     /// A chain's verdict, or `None` if it returns. `names_port`: a jump to it has named the port.
@@ -256,7 +266,7 @@ impl<'a> Walk<'a> {
         // A rate limit closes no port, also where a drop follows it.
         let ignores_limit = self.scope == Scope::NamedPorts && rule.verdict != Verdict::Drop;
         let matches = rule.matches.iter();
-        for found in matches.filter(|it| !ignores_limit || it.test != Test::WithinLimit) {
+        for found in matches.filter(|found| !ignores_limit || found.test != Test::WithinLimit) {
             // A client from an unread set is rare, so "all but the set" stands for all clients.
             if found.is_negated && found.test == Test::SourceSet && rule.verdict == Verdict::Drop {
                 spares_set = true;

@@ -55,7 +55,10 @@ pub struct Settings {
 impl Settings {
     /// Reads the settings from the store's cluster.
     pub fn of(store: &Store) -> Self {
-        let Some(cluster) = store.cluster().filter(|it| it.feature_level >= LEVEL) else {
+        let Some(cluster) = store
+            .cluster()
+            .filter(|cluster| cluster.feature_level >= LEVEL)
+        else {
             return Self::default();
         };
         Self {
@@ -98,7 +101,10 @@ fn is_private(address: IpAddr) -> bool {
 
 /// The subnets of the label [`TRUSTED`]. An address stands for itself.
 pub fn trusted(labels: &Labels) -> Result<Vec<IpNet>, String> {
-    let texts = labels.get(TRUSTED).into_iter().flat_map(|it| list(it));
+    let texts = labels
+        .get(TRUSTED)
+        .into_iter()
+        .flat_map(|value| list(value));
     let subnet = |text: &str| {
         let single = text.parse::<IpAddr>().map(IpNet::from);
         single.or_else(|_| text.parse()).map_err(|_| {
@@ -111,10 +117,13 @@ pub fn trusted(labels: &Labels) -> Result<Vec<IpNet>, String> {
 /// The port of the label [`TUNNEL_PORT`].
 pub fn tunnel_port(labels: &Labels) -> Result<Option<u16>, String> {
     let port = |text: &str| {
-        let port = text.parse().ok().filter(|it| (1024..=49151).contains(it));
+        let port = text
+            .parse()
+            .ok()
+            .filter(|port| (1024..=49151).contains(port));
         port.ok_or_else(|| format!("label {TUNNEL_PORT}: {text:?} is no port from 1024 to 49151"))
     };
-    let text = labels.get(TUNNEL_PORT).and_then(|it| given(it));
+    let text = labels.get(TUNNEL_PORT).and_then(|value| given(value));
     text.map(port).transpose()
 }
 
@@ -165,7 +174,7 @@ mod tests {
             TRUSTED.into(),
             "192.0.2.1, 192.0.2.9/24, 198.51.100.7,".into(),
         );
-        let settings = settings(|it| it.spec.annotations.labels = [trusted].into());
+        let settings = settings(|cluster| cluster.spec.annotations.labels = [trusted].into());
 
         for (one, other, expected) in [
             ("10.0.0.1", "192.168.1.1", false),
@@ -183,7 +192,7 @@ mod tests {
             ("25.0.0.1 25.0.0.0/29", "25.1.0.1 25.1.0.0/29", true),
             ("25.0.0.1 25.0.0.0/8", "25.1.0.1", true),
         ] {
-            let ends = [one, other].map(|it| exposure(&settings, it));
+            let ends = [one, other].map(|end| exposure(&settings, end));
             assert_eq!(ends[0].needs_tunnel(&ends[1]), expected, "{one} {other}");
             assert_eq!(ends[1].needs_tunnel(&ends[0]), expected, "{other} {one}");
         }
@@ -191,13 +200,13 @@ mod tests {
 
     #[test]
     fn no_node_is_public_while_a_manager_of_the_earlier_release_may_lead() {
-        let settings = settings(|it| it.feature_level = FeatureLevel(LEVEL.0 - 1));
+        let settings = settings(|cluster| cluster.feature_level = FeatureLevel(LEVEL.0 - 1));
         assert_eq!(exposure(&settings, "203.0.113.1"), Exposure::default());
     }
 
     #[test]
     fn only_a_node_from_before_the_upgrade_predates_the_encryption() {
-        let upgraded = settings(|it| it.encrypts_since = Some(Timestamp(5)));
+        let upgraded = settings(|cluster| cluster.encrypts_since = Some(Timestamp(5)));
         let mut node = node("n1");
         node.status.data_path_addr = "203.0.113.1".parse().ok();
 

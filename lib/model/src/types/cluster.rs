@@ -39,7 +39,9 @@ pub const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 pub fn tunnel_ports(stored: Option<u16>, data_path_port: u16) -> Vec<u16> {
     match stored {
         Some(port) => [port].into(),
-        None => [1, 2].map(|it| data_path_port.saturating_add(it)).into(),
+        None => [1, 2]
+            .map(|offset| data_path_port.saturating_add(offset))
+            .into(),
     }
 }
 

@@ -20,7 +20,7 @@ impl TunnelMonitor {
         let is_silent = |peer: &&Peer| {
             let mut keys = peer.tunnel_keys.iter();
             state.needs.has_network
-                && keys.any(|it| state.own.contains_key(&it.epoch))
+                && keys.any(|key| state.own.contains_key(&key.epoch))
                 && !state.has_handshake(&peer.node)
         };
         let since = |peer: &Peer| (peer.node.clone(), *self.0.get(&peer.node).unwrap_or(&now));

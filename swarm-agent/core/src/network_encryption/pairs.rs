@@ -116,8 +116,9 @@ mod tests {
 
     #[test]
     fn without_a_handshake_only_a_pair_from_before_the_upgrade_has_clear_text() {
-        let [new, upgraded] = [false, true].map(|it| public(it, feature_level::CURRENT));
-        let [joined_old, old] = [false, true].map(|it| public(it, PREVIOUS));
+        let [new, upgraded] =
+            [false, true].map(|predates| public(predates, feature_level::CURRENT));
+        let [joined_old, old] = [false, true].map(|predates| public(predates, PREVIOUS));
         let private = Peer::default();
 
         for (own, peer, expected) in [

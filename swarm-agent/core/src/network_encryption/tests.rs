@@ -97,11 +97,15 @@ fn with_one_port_a_key_is_replaced_only_on_request_and_with_a_session() {
 
     decides([
         ("old", old(|_| {}), None),
-        ("asked", old(|it| it.is_requested = true), replaced(9)),
-        ("a period", old(|it| it.period = Some(PERIOD)), replaced(9)),
+        ("asked", old(|state| state.is_requested = true), replaced(9)),
+        (
+            "a period",
+            old(|state| state.period = Some(PERIOD)),
+            replaced(9),
+        ),
         (
             "no session",
-            old(|it| (it.is_requested, it.lacks_session) = (true, true)),
+            old(|state| (state.is_requested, state.lacks_session) = (true, true)),
             None,
         ),
         (

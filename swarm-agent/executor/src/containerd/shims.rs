@@ -93,7 +93,10 @@ pub(super) fn erase_error(
     let mut offset = 0;
     for line in fs::read(&path)?.split_inclusive(|byte| *byte == b'\n') {
         let entry: Value = serde_json::from_slice(line).unwrap_or_default();
-        if entry["msg"].as_str().is_some_and(|it| error.contains(it)) {
+        if entry["msg"]
+            .as_str()
+            .is_some_and(|logged| error.contains(logged))
+        {
             let log = fs::File::options().write(true).open(&path)?;
             return log.write_all_at(&vec![b' '; line.trim_ascii_end().len()], offset);
         }

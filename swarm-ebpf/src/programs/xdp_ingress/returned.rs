@@ -65,7 +65,7 @@ fn describe(cx: &mut Context, frame: Frame, client: &mut Client) -> bool {
             .is_ok()
         && !route::ipsec::selects_received(cx, &cx.other.tuple, IPSEC_IN)
         && frame::route_to_node(cx, frame, &cx.tunnel.node)
-            .is_ok_and(|it| it.route.ifindex == frame.ifindex() && !it.route.is_encrypted());
+            .is_ok_and(|peer| peer.route.ifindex == frame.ifindex() && !peer.route.is_encrypted());
     if !is_trusted {
         return false;
     }

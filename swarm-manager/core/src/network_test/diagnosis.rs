@@ -130,7 +130,8 @@ impl<'a> Evidence<'a> {
         let is_dropped = (self.partners(node)).any(|it| it.seen.unknown_sender == Some(seen));
         let exposure = &node.member.exposure;
         (is_unreached || is_dropped).then(|| Cause::WrongAddress {
-            is_public: (self.partners(node)).any(|it| it.member.exposure.needs_tunnel(exposure)),
+            is_public: (self.partners(node))
+                .any(|partner| partner.member.exposure.needs_tunnel(exposure)),
             node: node.name(),
             advertised,
             seen,
@@ -178,7 +179,7 @@ impl<'a> Evidence<'a> {
             (to, there)
         };
         let pair = there.min(back);
-        let has_tunnel = (from.link(to, ProbePath::Encrypted)).is_some_and(|it| it.has_sent);
+        let has_tunnel = (from.link(to, ProbePath::Encrypted)).is_some_and(|link| link.has_sent);
         Some(match link.path {
             ProbePath::Overlay if !is_public => (self.of_lost_vxlan(receiver), direction),
             ProbePath::Overlay | ProbePath::Encrypted if has_tunnel => {

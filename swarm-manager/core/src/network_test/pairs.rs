@@ -117,9 +117,12 @@ impl NetworkTest {
     /// Whether some members have a public network between them.
     fn has_public_pairs(&self) -> bool {
         let mut members = self.members.iter();
-        let public = members.find(|it| it.exposure.is_public);
+        let public = members.find(|member| member.exposure.is_public);
         public.is_some_and(|public| {
-            let mut others = self.members.iter().filter(|it| it.node != public.node);
+            let mut others = self
+                .members
+                .iter()
+                .filter(|other| other.node != public.node);
             others.any(|other| other.exposure.needs_tunnel(&public.exposure))
         })
     }

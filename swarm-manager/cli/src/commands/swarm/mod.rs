@@ -213,11 +213,11 @@ fn merge_spec(spec: &mut ClusterSpec, matches: &Matches) {
         ),
         (
             exposure::TRUSTED,
-            subnets.map(|it| if it == "none" { "" } else { it }.into()),
+            subnets.map(|text| if text == "none" { "" } else { text }.into()),
         ),
         (
             exposure::TUNNEL_PORT,
-            matches.uint("tunnel-port").map(|it| it.to_string()),
+            matches.uint("tunnel-port").map(|port| port.to_string()),
         ),
     ] {
         if let Some(value) = value {

@@ -130,7 +130,7 @@ fn exchange(spec: &mut ServiceSpec, kind: FileKind, others: &BTreeSet<&FileId>, 
 
 /// Refuses to resume an update that has failed, unless only content can have been the cause.
 fn check_not_paused(service: &Service) -> Result<(), ControlError> {
-    let differs = |it: &ServiceSpec| changes::differs_beyond_content(it, &service.spec);
+    let differs = |spec: &ServiceSpec| changes::differs_beyond_content(spec, &service.spec);
     let state = service.update_status.as_ref().map(|status| status.state);
     // While a rollout waits, the status is that of a repair.
     let is_paused = state == Some(UpdateState::Paused) && service.start_hold.is_none();

@@ -144,7 +144,7 @@ fn names(nodes: &[&Node]) -> String {
 }
 
 fn is_too_old(node: &Node) -> bool {
-    (node.description.as_ref()).is_some_and(|it| it.feature_level < exposure::LEVEL)
+    (node.description.as_ref()).is_some_and(|agent| agent.feature_level < exposure::LEVEL)
 }
 
 fn is_public_pair(store: &Store, ends: [&Node; 2]) -> bool {
@@ -157,7 +157,7 @@ fn cause_of_silence(store: &Store, ends: [&Node; 2]) -> String {
     if is_public_pair(store, ends) {
         return cause_of_no_tunnel(store, ends);
     }
-    let port = store.cluster().map_or(0, |it| it.data_path_port);
+    let port = store.cluster().map_or(0, |cluster| cluster.data_path_port);
     format!(
         "no probe returns: a firewall may block UDP port {port} (VXLAN), or a node's own may block UDP port {PROBE_PORT} on swhost0"
     )
