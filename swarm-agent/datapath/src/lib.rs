@@ -43,7 +43,7 @@ pub use error::{DataPathError, StoreError};
 pub use host::feature_probe::{Probe, probe};
 pub use host::fib_lookup::enable_fib_lookup;
 pub use host::lro::{has_large_receive_offload, restore_large_receive_offload};
-pub use host::offloads::gso_max_size;
+pub use host::offloads::{disable_tunnel_segmentation, gso_max_size};
 pub use host::snat_ports::SnatRange;
 pub use host::xdp::{IngressHook, xdp_nics};
 pub use inspect::drops::{DroppedPacket, Drops};

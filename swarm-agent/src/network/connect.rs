@@ -10,6 +10,7 @@ use std::{
 use swarm_agent_core::datapath::{
     EndpointSpec, Grant, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu,
 };
+use swarm_agent_datapath::disable_tunnel_segmentation;
 use swarm_agent_net::{
     AppliedSandbox, Attachment, Mac, NetError, NetnsDir, TaskSandbox,
     dns::{Resolver, Servers, SharedNames},
@@ -112,6 +113,7 @@ impl Network {
         }
         self.claim_parents(&spec)?;
         let applied = self.sandboxes()?.update(former, &wanted).await?;
+        segment_own_tunnels(&spec, &applied).await?;
         if let Owner::Container(_) = spec.owner
             && let Some(known) = self.endpoints.lock().get_mut(&spec.owner)
         {
@@ -295,6 +297,27 @@ impl Network {
             .collect();
         futures::future::join_all(draining).await;
     }
+}
+
+/// Lets a container's own tunnels pass its encrypted networks.
+async fn segment_own_tunnels(
+    spec: &EndpointSpec,
+    applied: &AppliedSandbox,
+) -> Result<(), NetError> {
+    for interface in spec
+        .interfaces
+        .iter()
+        .filter(|one| one.is_encrypted && one.is_veth())
+    {
+        let name = interface.name.clone();
+        let namespace = Netns::at(&applied.netns_path, spec.owner.name())?;
+        let disabled = namespace.run_in_async(move || disable_tunnel_segmentation(&name));
+        if let Err(error) = disabled.await? {
+            let container = spec.owner.name();
+            warn!(%error, container, "cannot turn off tunnel segmentation; long transfers in the container's own tunnels stall");
+        }
+    }
+    Ok(())
 }
 
 fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {

@@ -83,10 +83,12 @@ pub fn to_node(
     if route.needs_tunnel(vni) {
         return send_encrypted(cx, packet, vni, node, inner);
     }
-    // Growing fails if the packet is inside of a tunnel already.
+    // Growing fails if the packet is inside of a tunnel already. One that was just decapsulated, such as a
+    // probe or a returned SYN, gets its room back: through the VXLAN device it would pass the host's firewall.
     let is_v6 = config::is_underlay_v6();
     if route.is_ipsec != 0
-        || (packet.grow_for_encapsulation(is_v6).is_err() && !restore_room(cx, packet)?)
+        || (packet.grow_for_encapsulation(is_v6).is_err()
+            && !(cx.notes.is_encapsulated && insert_room(cx, packet)?))
     {
         return send_to_vxlan_device(packet, vni, node, inner);
     }
@@ -95,14 +97,13 @@ pub fn to_node(
     route.take_directly(packet)
 }
 
-/// Undoes the decapsulation of a packet that the kernel still takes for a tunnel's, such as a probe
-/// or a returned SYN. Through the VXLAN device it would pass the host's firewall. Returns `false`
-/// for other packets.
+/// Makes room for the outer headers of a packet that the kernel already takes for a tunnel's. Its
+/// offsets for segmentation stay as they are. Returns `false` if that is not possible.
 #[global]
-fn restore_room(cx: &Context, packet: Packet) -> Result<bool, DropReason> {
+fn insert_room(cx: &Context, packet: Packet) -> Result<bool, DropReason> {
     let is_outer_v6 = config::is_underlay_v6();
     // A change of the family would also change the GSO type of the inner packet.
-    if !cx.notes.is_encapsulated || (is_outer_v6 != cx.is_v6 && packet.gso_size() != 0) {
+    if is_outer_v6 != cx.is_v6 && packet.gso_size() != 0 {
         return Ok(false);
     }
     packet.insert_head(by_family!(cx.is_v6, F => F::ENCAP_LEN))?;
@@ -124,7 +125,13 @@ fn send_encrypted(
     if ifindex == 0 && !maps::is_peer(cx, node) {
         return Err(DropReason::UnknownPeer);
     }
-    if ifindex == 0 || (packet.grow_for_encapsulation(is_v6).is_err() && !restore_room(cx, packet)?)
+    if ifindex == 0 {
+        return Err(DropReason::NoTunnel);
+    }
+    // The kernel cannot segment a tunnel inside of another. A task's veth has segmented its own.
+    let is_segmentable = cx.notes.is_encapsulated || packet.gso_size() == 0;
+    if packet.grow_for_encapsulation(is_v6).is_err()
+        && !(is_segmentable && insert_room(cx, packet)?)
     {
         return Err(DropReason::NoTunnel);
     }

@@ -1,4 +1,6 @@
-//! TSO, which decides whether tasks use BIG TCP.
+//! Segmentation offloads: TSO, which decides whether tasks use BIG TCP, and that of a task's own tunnels.
+
+use std::io;
 
 use crate::host::ethtool;
 use crate::host::kernel_version::{is_at_least, release};
@@ -23,4 +25,18 @@ pub fn gso_max_size(interface: &str) -> u32 {
     } else {
         GSO_LEGACY_MAX_SIZE
     }
+}
+
+/// Has the kernel segment the packets of tunnels before they pass an interface of the calling thread's
+/// namespace. The programs cannot encapsulate them for WireGuard otherwise.
+pub fn disable_tunnel_segmentation(interface: &str) -> io::Result<()> {
+    const FEATURES: [&str; 6] = [
+        "tx-udp_tnl-segmentation",
+        "tx-udp_tnl-csum-segmentation",
+        "tx-gre-segmentation",
+        "tx-gre-csum-segmentation",
+        "tx-ipxip4-segmentation",
+        "tx-ipxip6-segmentation",
+    ];
+    ethtool::disable_features(interface, &FEATURES)
 }

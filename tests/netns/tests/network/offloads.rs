@@ -14,7 +14,7 @@ use nix::sys::socket::{
     sockopt::RcvBufForce,
 };
 use swarm_testkit::{
-    lab::Host,
+    lab::{Host, Lab, Plan},
     netns::{Netns, offload, run},
     traffic::{Endpoint, bulk, bulk_through, bulk_unchecked},
     wait,
@@ -160,12 +160,43 @@ fn ip_in(netns: &Netns, words: &str) {
     run(netns.command("ip").args(words.split(' '))).unwrap();
 }
 
-/// As in Docker in Docker and Kubernetes in a container.
 #[test]
 fn a_task_may_have_a_tunnel_of_its_own() {
     let swarm = Swarm::up(2).unwrap();
-    let tasks = swarm.create_web(2).unwrap();
-    let ends = [on(&tasks, 1), on(&tasks, 2)].map(|task| task.on_app().unwrap());
+    through_own_tunnel(&swarm.create_web(2).unwrap(), LONG as u64);
+}
+
+#[test]
+fn a_task_forwards_long_transfers() {
+    let swarm = Swarm::up(2).unwrap();
+    swarm.lab.shorten_frames().unwrap();
+    through_a_router(&swarm.create_web(3).unwrap(), LONG as u64);
+}
+
+#[test]
+fn between_public_nodes_a_task_has_a_tunnel_of_its_own_and_forwards_long_transfers() {
+    let lab = Lab::start(&Plan::from_environment(2).unwrap().public()).unwrap();
+    let swarm = Swarm::on(lab).unwrap();
+    let tasks = swarm.create_web(3).unwrap();
+    through_own_tunnel(&tasks, 10_000_000);
+    through_a_router(&tasks, 10_000_000);
+
+    for task in &tasks {
+        let features = run(task.netns().command("ethtool").args(["-k", "eth0"])).unwrap();
+        assert!(
+            features.contains("tx-udp_tnl-segmentation: off"),
+            "{features}"
+        );
+        assert!(
+            features.contains("tcp-segmentation-offload: on"),
+            "{features}"
+        );
+    }
+}
+
+/// As in Docker in Docker and Kubernetes in a container.
+fn through_own_tunnel(tasks: &[Task], bytes: u64) {
+    let ends = [on(tasks, 1), on(tasks, 2)].map(|task| task.on_app().unwrap());
     let inner = [
         Ipv4Addr::new(192, 168, 77, 1),
         Ipv4Addr::new(192, 168, 77, 2),
@@ -177,7 +208,7 @@ fn a_task_may_have_a_tunnel_of_its_own() {
         let (own, other) = (place.address, other.address);
         for words in [
             &format!("link add inner type vxlan id 7 dstport 8472 local {own} remote {other}"),
-            "link set inner mtu 1400 up",
+            "link set inner mtu 1320 up",
             &format!("addr add {address}/24 dev inner"),
         ] {
             ip_in(&place.netns, words);
@@ -192,19 +223,15 @@ fn a_task_may_have_a_tunnel_of_its_own() {
     })
     .unwrap();
     for (from, to) in [(&one, &two), (&two, &one)] {
-        bulk(&from.netns, to, LONG as u64).unwrap();
+        bulk(&from.netns, to, bytes).unwrap();
     }
 }
 
 /// What the kernel has merged still counts as inside of a tunnel when a task sends it on.
-#[test]
-fn a_task_forwards_long_transfers() {
-    let swarm = Swarm::up(2).unwrap();
-    swarm.lab.shorten_frames().unwrap();
-    let tasks = swarm.create_web(3).unwrap();
+fn through_a_router(tasks: &[Task], bytes: u64) {
     let count = |host| tasks.iter().filter(|task| task.host == host).count();
     let crowded = if count(1) == 2 { 1 } else { 2 };
-    let router = on(&tasks, 3 - crowded).on_app().unwrap();
+    let router = on(tasks, 3 - crowded).on_app().unwrap();
     let mut ends = tasks.iter().filter(|task| task.host == crowded);
     let [from, to] = [(); 2].map(|()| ends.next().unwrap().on_app().unwrap());
     let rules = format!(
@@ -218,5 +245,5 @@ fn a_task_forwards_long_transfers() {
     run(router.netns.command("nft").arg(&rules)).unwrap();
     let forward = ["-w", "net.ipv4.ip_forward=1"];
     run(router.netns.command("sysctl").args(forward)).unwrap();
-    bulk_through(&from.netns, router.address, &to, LONG as u64).unwrap();
+    bulk_through(&from.netns, router.address, &to, bytes).unwrap();
 }
