@@ -242,7 +242,9 @@ fn restart_agent(guest: &Guest) -> anyhow::Result<()> {
 /// The task of host 1 pings that of the machine, through the tunnel between their public addresses.
 fn tunnel(swarm: &Swarm, guest: &Guest) -> anyhow::Result<()> {
     swarm.run("swarm update --trusted-subnets=")?;
-    until_prints("swcrypt", || guest.sh("ip link show type wireguard"))?;
+    until_prints("swcrypt", || {
+        guest.sh("grep -l wireguard /sys/class/net/*/uevent")
+    })?;
     swarm.run("network test")?;
 
     let task = swarm.tasks()?.remove(0);
