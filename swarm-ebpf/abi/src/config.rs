@@ -6,6 +6,7 @@
 use crate::addr::Addr;
 use crate::conntrack::table::FlowLayout;
 use crate::maps::capacity;
+use crate::reserved_port::unreserved;
 
 /// Name of the global (`EbpfLoader::override_global(CONFIG_GLOBAL, &config, true)`).
 pub const CONFIG_GLOBAL: &str = "CONFIG";
@@ -31,9 +32,9 @@ pub const fn spill_port(number: u32, first_ephemeral: u32, has_high_ports: bool)
     const FIRST: u32 = FIRST_UNPRIVILEGED_PORT as u32;
     let port = FIRST + number % (0x1_0000 - FIRST);
     if port < first_ephemeral || (has_high_ports && port >= FIRST_HIGH_PORT as u32) {
-        port as u16
+        unreserved(port as u16)
     } else {
-        ((port & !1) | (!first_ephemeral & 1)) as u16
+        unreserved(((port & !1) | (!first_ephemeral & 1)) as u16)
     }
 }
 

@@ -242,7 +242,7 @@ impl FlowEntry {
 /// distribute flows over its queues.
 #[inline(always)]
 pub const fn outer_sport_be(hash: u32) -> u16 {
-    (OUTER_PORT_BASE | (hash >> 18) as u16).to_be()
+    crate::reserved_port::unreserved(OUTER_PORT_BASE | (hash >> 18) as u16).to_be()
 }
 
 #[inline(always)]
@@ -391,9 +391,10 @@ mod tests {
     }
 
     #[test]
-    fn outer_port_stays_in_the_dynamic_range() {
-        for hash in [0, 1, 0xffff_ffff, 0x1234_5678] {
-            assert!(u16::from_be(outer_sport_be(hash)) >= OUTER_PORT_BASE);
+    fn outer_port_is_in_the_dynamic_range_and_not_reserved_by_azure() {
+        for hash in (0..=u32::MAX).step_by(1 << 17) {
+            let port = u16::from_be(outer_sport_be(hash));
+            assert!(port >= OUTER_PORT_BASE && port != 65_330, "{port}");
         }
     }
 }

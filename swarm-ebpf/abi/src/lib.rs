@@ -30,6 +30,7 @@ pub mod notifications;
 #[cfg(feature = "user")]
 #[expect(unsafe_code, reason = "aya's marker for plain data")]
 mod pod;
+pub mod reserved_port;
 pub mod resolver;
 pub mod verdict;
 

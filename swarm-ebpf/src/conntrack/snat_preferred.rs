@@ -10,6 +10,7 @@ use swarm_abi::conntrack::timeout;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{FLOW_FORWARD, Flow, INGRESS_FORWARD_VNI, MASQUERADE_VNI, QuotaKey};
+use swarm_abi::reserved_port::AZURE_RESERVED_PORT;
 
 use super::snat_ports::{self, Pool};
 use super::{Kind, collision, port_search, quota, table};
@@ -120,6 +121,9 @@ fn is_live(cx: &Context, flow: &Shared<Flow>) -> bool {
 #[global]
 fn try_high_port(cx: &mut Context, packet: Packet, attempt: u32) -> bool {
     let port_be = snat_ports::high(cx, attempt);
+    if port_be == AZURE_RESERVED_PORT.to_be() {
+        return false;
+    }
     cx.ct.set_source_port(port_be);
     let is_used = Rank(port_search::rank(cx, Kind::Nat, 0)) < Rank::FREE
         || cx.ct.rival.flow().is_some_and(|rival| {

@@ -317,12 +317,12 @@ fn the_search_for_a_port_lasts_the_longer_the_likelier_its_flow_gets_a_packet() 
 }
 
 #[test]
-fn no_spill_port_is_one_that_the_host_prefers() {
+fn no_spill_port_is_one_that_the_host_prefers_or_azure_reserves() {
     for (first, last) in [(32_768, 60_999), (1_024, 65_535), (1_025, 65_535)] {
         for number in 0..70_000 {
             let port = u32::from(spill_port(number, first, last < 61_000));
             let is_preferred = (first..=last).contains(&port) && port % 2 == first % 2;
-            assert!(port >= 1_024 && !is_preferred, "{port}");
+            assert!(port >= 1_024 && port != 65_330 && !is_preferred, "{port}");
         }
     }
 }
