@@ -10,10 +10,11 @@
 //! the port on which the server listens.
 //!
 //! Queries for the addresses of the swarm's names never leave the host. All other requests are
-//! forwarded as raw bytes, so that unknown record types work, too. With egress rules by DNS name,
-//! `egress` filters those, and grants the addresses of their replies.
+//! forwarded as raw bytes, less their cookie, so that unknown record types work, too. With egress
+//! rules by DNS name, `egress` filters those, and grants the addresses of their replies.
 
 mod client;
+mod cookie;
 mod egress;
 pub mod etc_files;
 mod health;

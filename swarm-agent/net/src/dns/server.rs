@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::client::{read_frame, write_frame};
+use super::cookie;
 use super::egress::{self, EgressPolicy};
 use super::names::Names;
 use super::reply::{Decision, Transport, decide, refuse};
@@ -129,7 +130,8 @@ impl Service {
                 return refuse(request, ResponseCode::NXDomain);
             }
         }
-        let reply = self.upstreams.query(request, transport).await;
+        let forwarded = cookie::strip(request);
+        let reply = self.upstreams.query(&forwarded, transport).await;
         // The first rule may have come while the query was under way.
         let name = name
             .or_else(|| (self.policy.applies_to(&service)).then(|| egress::question(request))?);
