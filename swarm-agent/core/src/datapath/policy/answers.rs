@@ -20,6 +20,9 @@ use super::domains::{DomainRules, ServiceRules};
 pub const MAX_ANSWERS: usize = 4096;
 /// How many of them an eviction leaves. It reads all flows, so it makes room for many lookups.
 const KEPT_ANSWERS: usize = MAX_ANSWERS / 4 * 3;
+/// How many of the oldest answers for a connected server and a rule are evicted last. One of them
+/// is probably the connection's name, which a narrower rule needs later.
+const EARLY_ANSWERS: usize = 16;
 /// How long an answer outlasts its last use. Many clients ignore the TTL.
 const IDLE_S: u32 = 3600;
 
@@ -171,7 +174,8 @@ impl Answers {
     }
 
     /// The answers that a full service loses: first those that grant nothing, then those that have
-    /// been unused longest. None of them has an open connection.
+    /// been unused longest. A server with an open connection keeps its oldest answer for each rule,
+    /// and loses its other early ones last.
     pub fn evicted(
         &self,
         (rules, service): (&DomainRules, &ServiceId),
@@ -182,13 +186,27 @@ impl Answers {
             return Vec::new();
         };
         let uses = last_uses(present);
+        let mut oldest_first = Vec::from_iter(self.of(service));
+        oldest_first.sort_by_key(|(_, value)| (value.resolved_s, value.resolved_ns));
+
+        let mut older_answers = BTreeMap::<(Addr, &str), usize>::new();
         let mut idle = Vec::new();
-        for (key, value) in self.of(service) {
+        for (age, (key, value)) in oldest_first.into_iter().enumerate() {
             let used_s = last_use(own, &uses, key, value);
-            if used_s.is_none() || !open.contains(&(own.source.number, key.answer.addr)) {
-                idle.push((used_s, value.resolved_s, value.resolved_ns, *key));
+            let mut rank = usize::MAX;
+            if used_s.is_some() && open.contains(&(own.source.number, key.answer.addr)) {
+                for rule in own.rules_for(name_of(value)) {
+                    let count = older_answers.entry((key.answer.addr, &rule.name));
+                    let count = count.or_default();
+                    rank = rank.min(*count);
+                    *count += 1;
+                }
+            }
+            if rank > 0 {
+                idle.push((rank < EARLY_ANSWERS, used_s, age, *key));
             }
         }
+
         idle.sort_unstable();
         idle.truncate(self.of(service).count().saturating_sub(KEPT_ANSWERS));
         idle.into_iter().map(|(.., key)| key).collect()
@@ -213,6 +231,5 @@ fn last_use(
     value: &AnswerValue,
 ) -> Option<u32> {
     let used_s = uses.get(&(own.source.number, key.answer.addr))?;
-    let mut domains = own.policy.domains();
-    (domains.any(|(pattern, _)| pattern.matches(name_of(value)))).then_some(*used_s)
+    own.rules_for(name_of(value)).next().map(|_| *used_s)
 }

@@ -188,6 +188,31 @@ fn a_full_service_loses_the_answers_that_are_unused_longest_and_have_no_connecti
 }
 
 #[test]
+fn one_connection_keeps_only_the_early_names_of_its_address_and_one_for_each_rule() {
+    let (rules, mut maps) = (enforced("*.big.test:9000,b.test:25"), Maps::default());
+    let name = |number: usize| match number {
+        100 => String::from("b.test"),
+        _ => format!("n{number}.big.test"),
+    };
+    for (number, now_s) in (0..MAX_ANSWERS).zip(0..) {
+        maps.resolve(&rules, &name(number), "192.0.2.1", [now_s, 0]);
+    }
+    let policy = maps.grants.keys().next().unwrap().server.policy;
+    let open = [(policy, addr("192.0.2.1"))].into();
+
+    for key in (maps.answers).evicted((&rules, &web()), &maps.grants, &open) {
+        maps.answers.remove(&key);
+    }
+
+    let kept = (0..16)
+        .chain([100])
+        .chain(17 + MAX_ANSWERS / 4..MAX_ANSWERS);
+    let mut expected: Vec<String> = kept.map(name).collect();
+    expected.sort();
+    assert_eq!(maps.answers.names(&web(), addr("192.0.2.1")), expected);
+}
+
+#[test]
 fn a_refused_name_is_a_denial_until_it_is_old_or_allowed() {
     let (rules, mut refused) = (enforced("a.test"), RefusedLookups::default());
     let at = Duration::from_secs;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use swarm_abi::maps::{GrantKey, GrantValue, GrantedServer, Traffic};
 use swarm_model::{
     id::ServiceId,
-    labels::policy::{self, Policy, is_dns_name},
+    labels::policy::{self, Policy, Rule, is_dns_name},
     types::Labels,
 };
 
@@ -53,6 +53,14 @@ pub enum Lookup {
     Grant,
     /// It replies NXDOMAIN.
     Deny,
+}
+
+impl ServiceRules {
+    /// The rules that match a DNS name.
+    pub(super) fn rules_for(&self, name: &str) -> impl Iterator<Item = &Rule> {
+        let domains = self.policy.domains();
+        domains.filter_map(move |(pattern, rule)| pattern.matches(name).then_some(rule))
+    }
 }
 
 impl From<Labelled> for ServiceRules {
@@ -138,8 +146,7 @@ impl DomainRules {
         used_s: u32,
     ) -> Vec<(GrantKey, GrantValue)> {
         let (policy, mut all) = (service.source.number, Vec::new());
-        let matching = (service.policy.domains()).filter(|(pattern, _)| pattern.matches(name));
-        for (_, rule) in matching.filter(|_| self.is_outside(address)) {
+        for rule in service.rules_for(name).filter(|_| self.is_outside(address)) {
             let value = GrantValue {
                 rule: rule_number(&rule.name),
                 used_s,
