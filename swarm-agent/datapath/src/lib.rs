@@ -52,7 +52,7 @@ pub use inspect::observer::Observer;
 pub use maps::bans::BanMaps;
 pub use maps::counters::Counters;
 pub use maps::flow_table::FlowTable;
-pub use maps::grants::{GrantError, GrantMaps};
+pub use maps::grants::{GrantError, GrantMaps, open_servers};
 pub use maps::pressure::MapPressure;
 pub use maps::ring::Ring;
 pub use maps::store::MapStore;

@@ -5,6 +5,7 @@
     reason = "a panic shows the line of the failed step"
 )]
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
@@ -15,8 +16,8 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use swarm_agent_net::dns::{
-    EgressPolicy, NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers, SharedNames,
-    Sockets,
+    EgressPolicy, Found, Granted, NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers,
+    SharedNames, Sockets,
 };
 use swarm_agent_net::{Netlink, Netns, NetnsDir};
 
@@ -298,7 +299,17 @@ impl EgressPolicy for NoRules {
 
     fn count_refusal(&self, _: &str, _: &str) {}
 
-    fn grant(&self, _: &str, _: &str, _: &[(std::net::IpAddr, u32)]) -> bool {
+    fn grant(&self, _: &str, _: &str, _: &Found, _: bool) -> Granted {
+        Granted::No
+    }
+
+    fn evict(&self, _: &str) -> bool {
         false
     }
+
+    fn due_names(&self, _: &str) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
+    fn renew(&self, _: &str, _: &str, _: &[std::net::IpAddr]) {}
 }

@@ -113,7 +113,7 @@ pub fn dns(input: &[u8]) {
     }
     let asked = Message::from_vec(input).ok();
     if let Some(query) = asked.as_ref().and_then(|it| it.queries.first()) {
-        assert!(dns::addresses(input, query.name()).len() <= input.len());
+        assert!(dns::found(input, query.name()).addresses.len() <= input.len());
     }
     let written = ResolvConf::parse(&String::from_utf8_lossy(input)).to_string();
     assert_eq!(ResolvConf::parse(&written).to_string(), written);

@@ -38,7 +38,7 @@ pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NameChanges, NetworkNames, TaskNames, names, standalone_names};
 pub use plan::{Planner, plan};
 pub use policy::{
-    Answers, DomainRules, Grants, Lookup, MAX_ANSWERS, OpenServers, Policies, RefusedLookups,
-    Resolved,
+    Answers, DomainRules, Expired, Grants, Lookup, MAX_ANSWERS, OpenServers, Policies,
+    RefusedLookups, Renewals, Resolved, target_address,
 };
 pub use socket_lb::{SocketPhase, delays_drain, has_lost_backend};

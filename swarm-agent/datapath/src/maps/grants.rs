@@ -1,15 +1,16 @@
 //! The maps of the egress rules by DNS name. They hold all the state, so an agent and the standby
 //! resolver go on from each other's lookups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use aya::Pod;
 use swarm_abi::conntrack::tcp_state;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{AnswerKey, FLOW_REPLIED, FlowKey, PolicyFlow, names};
-use swarm_agent_core::datapath::{Answers, DomainRules, Grants, OpenServers, Resolved};
+use swarm_agent_core::datapath::{Answers, DomainRules, Grants, OpenServers, Renewals, Resolved};
 use swarm_model::id::ServiceId;
 
 use crate::bpf::{bpffs, syscall};
@@ -62,11 +63,11 @@ impl Pinned {
 /// `policy_grants` and `dns_answers` of one host.
 #[derive(Debug)]
 pub struct GrantMaps {
-    bpffs: PathBuf,
     grants: Pinned,
     answers: Pinned,
     /// The entries of `answers`. Another process may have changed them since the last sweep.
     known: Answers,
+    renewals: Renewals,
     /// The second in which an eviction has last found nothing, by service.
     full_s: BTreeMap<ServiceId, u32>,
 }
@@ -76,10 +77,10 @@ impl GrantMaps {
     pub fn open(bpffs: &Path) -> Result<Self, StoreError> {
         let answers = Pinned::open(bpffs, names::DNS_ANSWERS)?;
         Ok(Self {
-            bpffs: bpffs.to_owned(),
             grants: Pinned::open(bpffs, names::POLICY_GRANTS)?,
             known: answers.read()?,
             answers,
+            renewals: Renewals::default(),
             full_s: BTreeMap::new(),
         })
     }
@@ -89,7 +90,8 @@ impl GrantMaps {
         &self.known
     }
 
-    /// Records an address that a service gets, and grants what its rules say.
+    /// Records an address that a service gets, and grants what its rules say. A full service needs
+    /// [`Self::evict`] first.
     pub fn record(
         &mut self,
         rules: &DomainRules,
@@ -98,7 +100,7 @@ impl GrantMaps {
     ) -> Result<(), GrantError> {
         let ((key, value), grants) = rules.entries(service, resolved, syscall::monotonic());
         if !self.known.has_room_for(&key) {
-            self.evict(rules, service)?;
+            return Err(GrantError::Full);
         }
         self.answers.put(&key, &value)?;
         self.known.insert(key, value);
@@ -121,31 +123,71 @@ impl GrantMaps {
     }
 
     /// Removes the expired answers, and the grants that no longer follow from the others. Returns
-    /// whether there was such a grant.
-    pub fn sweep(&mut self, rules: &DomainRules) -> Result<bool, StoreError> {
+    /// whether there was such a grant, or `None` if an answer has expired and `open` is needed.
+    pub fn sweep(
+        &mut self,
+        rules: &DomainRules,
+        open: Option<&OpenServers>,
+    ) -> Result<Option<bool>, StoreError> {
         self.known = self.answers.read()?;
         self.full_s.clear();
         let present: Grants = self.grants.read()?;
         let mut expired = self.known.expired(rules, &present, syscall::monotonic_s());
         if !expired.is_empty() {
-            let open = self.open_servers()?;
-            expired.retain(|(_, server)| !open.contains(server));
+            let Some(open) = open else { return Ok(None) };
+            expired.retain(|answer| !open.contains(&answer.server));
         }
-        let expired: Vec<_> = expired.into_iter().map(|(key, _)| key).collect();
-        self.forget(&expired, &present, rules, None)
+
+        let removed = self.renewals.defer(&expired);
+        self.forget(&removed, &present, rules, None).map(Some)
     }
 
-    /// Makes room among the answers of a service. A failure is repeated once a second at most.
-    fn evict(&mut self, rules: &DomainRules, service: &ServiceId) -> Result<(), GrantError> {
+    /// The names of a service's expired answers, which the next [`Self::renew`] settles.
+    pub fn due_names(&self, service: &ServiceId) -> BTreeSet<String> {
+        self.renewals.due_names(&self.known, service)
+    }
+
+    /// Keeps the expired answers for a name that are among its present addresses.
+    pub fn renew(
+        &mut self,
+        service: &ServiceId,
+        name: &str,
+        addresses: &[IpAddr],
+    ) -> Result<(), StoreError> {
         let now_s = syscall::monotonic_s();
-        if self.full_s.get(service) == Some(&now_s) {
+        for (key, value) in (self.renewals).settle(&self.known, service, (name, addresses), now_s) {
+            self.answers.put(&key, &value)?;
+            self.known.insert(key, value);
+        }
+        Ok(())
+    }
+
+    /// Whether a service is full. An eviction that has failed is repeated once a second at most.
+    pub fn needs_eviction(&self, service: &ServiceId) -> Result<bool, GrantError> {
+        if self.full_s.get(service) == Some(&syscall::monotonic_s()) {
             return Err(GrantError::Full);
         }
+        Ok(self.known.is_full(service))
+    }
+
+    /// Makes room among the answers of a service. The times of use are read after `open`, so a
+    /// connection that has opened since then counts as the latest use.
+    pub fn evict(
+        &mut self,
+        rules: &DomainRules,
+        service: &ServiceId,
+        open: &OpenServers,
+    ) -> Result<(), GrantError> {
+        if !self.needs_eviction(service)? {
+            return Ok(());
+        }
+
+        let now_s = syscall::monotonic_s();
         let mut present = Grants::new();
         for key in self.known.grants(rules, Some(service), now_s).into_keys() {
             present.extend(self.grants.get(&key)?.map(|grant| (key, grant)));
         }
-        let evicted = (self.known).evicted((rules, service), &present, &self.open_servers()?);
+        let evicted = (self.known).evicted((rules, service), &present, open);
         if evicted.is_empty() {
             self.full_s.insert(service.clone(), now_s);
             return Err(GrantError::Full);
@@ -170,37 +212,38 @@ impl GrantMaps {
         let mut lost = present.keys().filter(|key| !wanted.contains_key(key));
         lost.try_fold(false, |_, key| self.grants.remove(key).map(|()| true))
     }
+}
 
-    /// An idle connection sends no packet that would renew its grant.
-    fn open_servers(&self) -> Result<OpenServers, StoreError> {
-        let maps = KernelMaps::open(&self.bpffs)?;
-        let tasks = maps.entries::<Interfaces>()?.into_values();
-        let tasks = tasks.filter(|it| it.egress_policy != 0);
-        let policies: BTreeMap<_, _> = tasks
-            .map(|it| ((it.vni, it.addr), it.egress_policy))
-            .collect();
-        let mut open = OpenServers::new();
-        let mut add = |vni, client, server| {
-            open.extend(policies.get(&(vni, client)).map(|policy| (*policy, server)));
-        };
-        for part in [names::NAT_FLOWS, names::NAT_UNCONFIRMED] {
-            maps.for_each_flow(part, &mut |flow| {
-                if flow.key.proto == ipproto::TCP
-                    && flow.value.state & FLOW_REPLIED != 0
-                    && !tcp_state::is_closed(flow.value.state)
-                {
-                    add(flow.key.vni, flow.key.src, flow.key.dst);
-                }
-            })?;
-        }
-        let routed = Pinned::open(&self.bpffs, names::POLICY_FLOWS)?;
-        let since_s = syscall::monotonic_s().saturating_sub(ROUTED_CONNECTION_S);
-        let read = syscall::for_each_entry(routed.1.as_fd(), |key: FlowKey, flow: PolicyFlow| {
-            if key.proto == ipproto::TCP && flow.is_outgoing != 0 && flow.seen_s >= since_s {
-                add(key.vni, key.dst, key.src);
+/// The servers of all open connections. An idle connection sends no packet that would renew its
+/// grant. This reads all outbound flows, so the caller holds no lock that lookups need.
+pub fn open_servers(bpffs: &Path) -> Result<OpenServers, StoreError> {
+    let maps = KernelMaps::open(bpffs)?;
+    let tasks = maps.entries::<Interfaces>()?.into_values();
+    let tasks = tasks.filter(|it| it.egress_policy != 0);
+    let policies: BTreeMap<_, _> = tasks
+        .map(|it| ((it.vni, it.addr), it.egress_policy))
+        .collect();
+    let mut open = OpenServers::new();
+    let mut add = |vni, client, server| {
+        open.extend(policies.get(&(vni, client)).map(|policy| (*policy, server)));
+    };
+    for part in [names::NAT_FLOWS, names::NAT_UNCONFIRMED] {
+        maps.for_each_flow(part, &mut |flow| {
+            if flow.key.proto == ipproto::TCP
+                && flow.value.state & FLOW_REPLIED != 0
+                && !tcp_state::is_closed(flow.value.state)
+            {
+                add(flow.key.vni, flow.key.src, flow.key.dst);
             }
-        });
-        read.map_err(io_failed(routed.0, "read"))?;
-        Ok(open)
+        })?;
     }
+    let routed = Pinned::open(bpffs, names::POLICY_FLOWS)?;
+    let since_s = syscall::monotonic_s().saturating_sub(ROUTED_CONNECTION_S);
+    let read = syscall::for_each_entry(routed.1.as_fd(), |key: FlowKey, flow: PolicyFlow| {
+        if key.proto == ipproto::TCP && flow.is_outgoing != 0 && flow.seen_s >= since_s {
+            add(key.vni, key.dst, key.src);
+        }
+    });
+    read.map_err(io_failed(routed.0, "read"))?;
+    Ok(open)
 }

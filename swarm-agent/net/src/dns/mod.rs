@@ -19,12 +19,13 @@ mod egress;
 pub mod etc_files;
 mod health;
 mod names;
+mod renewal;
 mod reply;
 mod server;
 mod sockets;
 mod upstream;
 
-pub use egress::{EgressPolicy, addresses};
+pub use egress::{EgressPolicy, Found, Granted, found};
 pub use names::{NameTable, Names, NetworkNames, SharedNames};
 pub use reply::{Decision, Transport, decide, refuse};
 pub use server::Resolver;

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::Name;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::client::{read_frame, write_frame};
 use super::cookie;
-use super::egress::{self, EgressPolicy};
+use super::egress::{self, EgressPolicy, Granted};
 use super::names::Names;
+use super::renewal;
 use super::reply::{Decision, Transport, decide, refuse};
 use super::sockets::Sockets;
 use super::upstream::{Servers, Upstreams};
@@ -37,6 +39,10 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 const IDLE: Duration = Duration::from_secs(10);
 /// Maximal size of a request in bytes. Ordinary queries are far smaller.
 const MAX_REQUEST_BYTES: usize = 4096;
+/// The most evictions for one reply. Concurrent lookups can take the room that one has made.
+const MAX_EVICTIONS: usize = 8;
+/// The time between two rounds of renewals. The addresses stay open meanwhile.
+const RENEWAL_INTERVAL: Duration = Duration::from_mins(2);
 
 /// A running resolver. Dropping it aborts the queries in progress.
 #[derive(Debug)]
@@ -53,6 +59,8 @@ struct Service {
     names: Arc<dyn Names>,
     upstreams: Upstreams,
     policy: Arc<dyn EgressPolicy>,
+    /// Held during an eviction, so that a flood of lookups occupies one thread.
+    evicting: Mutex<()>,
     /// Once it is cancelled, no further query is read.
     draining: CancellationToken,
 }
@@ -72,11 +80,14 @@ impl Resolver {
             names,
             upstreams: Upstreams::new(servers, namespace),
             policy,
+            evicting: Mutex::default(),
             draining: draining.clone(),
         });
         let mut loops = JoinSet::new();
         let udp = serve_udp(Arc::clone(&sockets.udp), Arc::clone(&service));
         loops.spawn(swarm_loops::supervised("dns-udp", udp));
+        let renewals = renew_answers(Arc::clone(&service));
+        loops.spawn(swarm_loops::supervised("dns-renewal", renewals));
         let tcp = serve_tcp(Arc::clone(&sockets.tcp), service);
         loops.spawn(swarm_loops::supervised("dns-tcp", tcp));
         Self {
@@ -115,8 +126,12 @@ impl Service {
         decide(request, self.names.as_ref(), fastrand::u64(..), transport)
     }
 
+    fn is_confined(&self) -> bool {
+        self.upstreams.are_of_host() && self.names.is_confined()
+    }
+
     async fn forward(&self, request: &[u8], transport: Transport) -> Decision {
-        if self.upstreams.are_of_host() && self.names.is_confined() {
+        if self.is_confined() {
             return refuse(request, ResponseCode::ServFail);
         }
         let service = self.names.service();
@@ -135,14 +150,45 @@ impl Service {
         // The first rule may have come while the query was under way.
         let name = name
             .or_else(|| (self.policy.applies_to(&service)).then(|| egress::question(request))?);
-        let is_granted = |reply: &Vec<u8>| {
-            name.is_none_or(|name| {
-                let addresses = egress::addresses(reply, &name);
-                (self.policy).grant(&service, &egress::text(&name), &addresses)
-            })
-        };
-        (reply.filter(is_granted))
-            .map_or_else(|| refuse(request, ResponseCode::ServFail), Decision::Reply)
+        match (reply, name) {
+            (Some(reply), None) => Decision::Reply(reply),
+            (Some(reply), Some(name)) if self.grant(&service, &name, &reply).await => {
+                Decision::Reply(reply)
+            }
+            _ => refuse(request, ResponseCode::ServFail),
+        }
+    }
+
+    /// Returns whether the task may get the reply.
+    async fn grant(&self, service: &str, name: &Name, reply: &[u8]) -> bool {
+        let (found, name) = (egress::found(reply, name), egress::text(name));
+        for _ in 0..MAX_EVICTIONS {
+            match self.policy.grant(service, &name, &found, true) {
+                Granted::AfterEviction if self.evict(service).await => {}
+                Granted::AfterEviction => break,
+                granted @ (Granted::Yes | Granted::No) => return granted == Granted::Yes,
+            }
+        }
+        self.policy.grant(service, &name, &found, false) == Granted::Yes
+    }
+
+    async fn evict(&self, service: &str) -> bool {
+        let _turn = self.evicting.lock().await;
+        let (policy, service) = (Arc::clone(&self.policy), service.to_owned());
+        let evicted = spawn_blocking(move || policy.evict(&service)).await;
+        evicted.unwrap_or(false)
+    }
+
+    async fn renew_due_answers(&self) {
+        let service = self.names.service();
+        if self.is_confined() || !self.policy.applies_to(&service) {
+            return;
+        }
+        for name in self.policy.due_names(&service) {
+            if let Some(addresses) = renewal::resolve(&self.upstreams, &name).await {
+                self.policy.renew(&service, &name, &addresses);
+            }
+        }
     }
 
     fn count_refusal(&self, service: &str, name: &str) {
@@ -154,6 +200,15 @@ impl Service {
             self.policy.count_refusal(service, name);
         }
     }
+}
+
+async fn renew_answers(service: Arc<Service>) {
+    let round = || async {
+        sleep(RENEWAL_INTERVAL).await;
+        // The box keeps the idle loop of each task small.
+        Box::pin(service.renew_due_answers()).await;
+    };
+    while service.next(round()).await.is_some() {}
 }
 
 async fn serve_udp(socket: Arc<UdpSocket>, service: Arc<Service>) {

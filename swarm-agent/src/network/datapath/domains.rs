@@ -1,16 +1,23 @@
 //! Egress rules by DNS name: the state that the resolvers and the data plane's thread share. The
 //! standby resolver has its own, with the rules that the agent has saved.
 
-use std::{collections::BTreeMap, fs, io, net::IpAddr, path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    net::IpAddr,
+    path::PathBuf,
+    sync::Arc,
+    time::Instant,
+};
 
 use parking_lot::Mutex;
 use swarm_abi::maps::VerdictKey;
 use swarm_agent_core::{
-    datapath::{DomainRules, Lookup, RefusedLookups, Resolved},
+    datapath::{DomainRules, Lookup, RefusedLookups, Resolved, target_address},
     findings::{DENIAL_WINDOW, bounded},
 };
-use swarm_agent_datapath::{GrantError, GrantMaps, StoreError};
-use swarm_agent_net::dns::EgressPolicy;
+use swarm_agent_datapath::{GrantError, GrantMaps, StoreError, open_servers};
+use swarm_agent_net::dns::{EgressPolicy, Found, Granted};
 use swarm_disk::Survives;
 use swarm_model::{
     agent_call::PolicyTraffic,
@@ -106,7 +113,12 @@ impl Domains {
 
     /// Removes outdated grants. Returns whether there were any.
     pub(super) fn sweep(&self) -> Result<bool, StoreError> {
-        self.with_maps(GrantMaps::sweep)
+        if let Some(has_removed) = self.with_maps(|maps, rules| maps.sweep(rules, None))? {
+            return Ok(has_removed);
+        }
+        let open = open_servers(&self.bpffs)?;
+        let swept = self.with_maps(|maps, rules| maps.sweep(rules, Some(&open)))?;
+        Ok(swept == Some(true))
     }
 
     /// Lets go of maps that are removed or replaced.
@@ -161,7 +173,13 @@ impl EgressPolicy for Domains {
     }
 
     fn permits(&self, service: &str, name: &str) -> bool {
-        self.rules().lookup(&id(service), name) != Lookup::Deny
+        let service = id(service);
+        let is_target = |maps: &mut GrantMaps, rules: &DomainRules| {
+            let names = maps.answers().recorded_as(rules, &service, name);
+            Ok::<_, StoreError>(!names.is_empty())
+        };
+        self.rules().lookup(&service, name) != Lookup::Deny
+            || self.with_maps(is_target).unwrap_or(false)
     }
 
     fn count_refusal(&self, service: &str, name: &str) {
@@ -170,29 +188,66 @@ impl EgressPolicy for Domains {
             .count(&id(service), name, self.start.elapsed());
     }
 
-    fn grant(&self, service: &str, name: &str, addresses: &[(IpAddr, u32)]) -> bool {
+    fn grant(&self, service: &str, name: &str, found: &Found, may_evict: bool) -> Granted {
         let (service, rules) = (id(service), self.rules());
+        let targets = (found.targets.iter()).map(|(name, ttl_s)| (target_address(name), *ttl_s));
+        let entries: Vec<_> = found.addresses.iter().copied().chain(targets).collect();
         let lookup = rules.lookup(&service, name);
-        if addresses.is_empty() || matches!(lookup, Lookup::Forward | Lookup::Deny) {
-            return true;
+        if entries.is_empty() || lookup == Lookup::Forward {
+            return Granted::Yes;
         }
+
+        let mut is_needed = lookup != Lookup::Observe;
         let recorded: Result<(), GrantError> = self.with_maps(|maps, rules| {
-            addresses.iter().try_for_each(|&(address, ttl_s)| {
-                let resolved = Resolved {
-                    name,
-                    address,
-                    ttl_s,
-                };
-                maps.record(rules, &service, resolved)
-            })
+            let names = maps.answers().recorded_as(rules, &service, name);
+            is_needed = names.iter().any(|(_, lookup)| *lookup == Lookup::Grant);
+            for (name, _) in &names {
+                for &(address, ttl_s) in &entries {
+                    let resolved = Resolved {
+                        name,
+                        address,
+                        ttl_s,
+                    };
+                    maps.record(rules, &service, resolved)?;
+                }
+            }
+            Ok(())
         });
-        let (Err(error), Lookup::Grant) = (recorded, lookup) else {
-            return true;
+
+        match recorded {
+            Err(GrantError::Full) if may_evict => Granted::AfterEviction,
+            Err(error) if is_needed => {
+                let name = rules.service_name(&service).unwrap_or_default().to_owned();
+                (self.failures.lock()).insert(name, (Instant::now(), error.to_string()));
+                Granted::No
+            }
+            Ok(()) | Err(_) => Granted::Yes,
+        }
+    }
+
+    fn evict(&self, service: &str) -> bool {
+        let service = id(service);
+        let evict = || -> Result<(), GrantError> {
+            if !self.with_maps(|maps, _| maps.needs_eviction(&service))? {
+                return Ok(());
+            }
+            let open = open_servers(&self.bpffs)?;
+            self.with_maps(|maps, rules| maps.evict(rules, &service, &open))
         };
-        let name = rules.service_name(&service).unwrap_or_default().to_owned();
-        self.failures
-            .lock()
-            .insert(name, (Instant::now(), error.to_string()));
-        false
+        let evicted = evict();
+        if let Err(GrantError::Store(error)) = &evicted {
+            warn!(%error, "cannot evict answers of rules by DNS name; new lookups fail");
+        }
+        evicted.is_ok()
+    }
+
+    fn due_names(&self, service: &str) -> BTreeSet<String> {
+        (self.maps.lock().as_ref()).map_or_default(|maps| maps.due_names(&id(service)))
+    }
+
+    fn renew(&self, service: &str, name: &str, addresses: &[IpAddr]) {
+        if let Err(error) = self.with_maps(|maps, _| maps.renew(&id(service), name, addresses)) {
+            warn!(%error, "cannot renew an answer of a rule by DNS name; it is tried again");
+        }
     }
 }

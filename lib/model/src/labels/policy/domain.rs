@@ -91,6 +91,17 @@ impl Policy {
         })
     }
 
+    /// Whether a rule is for `_SERVICE._PROTOCOL.DOMAIN`. Clients of SRV records query that domain
+    /// too, as MongoDB's do for their options.
+    pub fn has_srv_rule_in(&self, domain: &str) -> bool {
+        let mut names = self.domains().filter_map(|(pattern, _)| pattern.exact());
+        names.any(|name| {
+            let mut parts = name.splitn(3, '.');
+            parts.by_ref().take(2).all(|label| label.starts_with('_'))
+                && parts.next() == Some(domain)
+        })
+    }
+
     /// Whether the service may look up the names that no rule matches. A query can carry data.
     pub fn forwards_any_name(&self) -> bool {
         let is_open = |it: &Rule| matches!(it.selector, Selector::Any | Selector::Outside);

@@ -14,7 +14,10 @@ use swarm_abi::{
 };
 use swarm_model::{hash, id::ServiceId};
 
-use super::domains::{DomainRules, ServiceRules};
+use super::{
+    domains::{DomainRules, ServiceRules},
+    targets::is_target,
+};
 
 /// The most answers of one service on a node.
 pub const MAX_ANSWERS: usize = 4096;
@@ -24,7 +27,9 @@ const KEPT_ANSWERS: usize = MAX_ANSWERS / 4 * 3;
 /// is probably the connection's name, which a narrower rule needs later.
 const EARLY_ANSWERS: usize = 16;
 /// How long an answer outlasts its last use. Many clients ignore the TTL.
-const IDLE_S: u32 = 3600;
+pub(super) const IDLE_S: u32 = 3600;
+/// How long an expired answer waits for a name server's reply to its renewal.
+const RENEWAL_TIMEOUT_S: u32 = 24 * 3600;
 
 /// Entries of `policy_grants`.
 pub type Grants = BTreeMap<GrantKey, GrantValue>;
@@ -46,11 +51,22 @@ pub struct Resolved<'a> {
     pub ttl_s: u32,
 }
 
-fn service_key(service: &ServiceId) -> [u8; 8] {
+/// An answer that is unused and past its TTL, or whose service has no rules by name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expired {
+    /// The answer's key.
+    pub key: AnswerKey,
+    /// The answer's server, as [`OpenServers`] has it.
+    pub server: (u32, Addr),
+    /// Whether it stays if its name still has the address.
+    pub is_renewable: bool,
+}
+
+pub(super) fn service_key(service: &ServiceId) -> [u8; 8] {
     hash::of_bytes(&[service.as_str().as_bytes()]).to_be_bytes()
 }
 
-fn name_of(value: &AnswerValue) -> &str {
+pub(super) fn name_of(value: &AnswerValue) -> &str {
     let name = value.name.split(|byte| *byte == 0).next();
     name.and_then(|it| str::from_utf8(it).ok()).unwrap_or("")
 }
@@ -118,10 +134,29 @@ impl Answers {
         self.0.get(&service_key(service)).into_iter().flatten()
     }
 
+    /// Whether a service has [`MAX_ANSWERS`].
+    pub fn is_full(&self, service: &ServiceId) -> bool {
+        let own = self.0.get(&service_key(service));
+        own.is_some_and(|own| own.len() >= MAX_ANSWERS)
+    }
+
+    pub(super) fn get(&self, key: &AnswerKey) -> Option<&AnswerValue> {
+        self.0.get(&key.answer.service)?.get(key)
+    }
+
     /// The names for which a service has got an address.
     pub fn names(&self, service: &ServiceId, addr: Addr) -> Vec<String> {
+        let names: BTreeSet<&str> = self.with_address(service, addr).map(name_of).collect();
+        names.into_iter().map(String::from).collect()
+    }
+
+    pub(super) fn with_address(
+        &self,
+        service: &ServiceId,
+        addr: Addr,
+    ) -> impl Iterator<Item = &AnswerValue> {
         let service = service_key(service);
-        let key = |name_hash| AnswerKey {
+        let key = move |name_hash| AnswerKey {
             prefix_len: Answer::BITS,
             answer: Answer {
                 service,
@@ -130,9 +165,8 @@ impl Answers {
             },
         };
         let own = self.0.get(&service).into_iter();
-        let found = own.flat_map(|it| it.range(key([0; 8])..=key([u8::MAX; 8])));
-        let names: BTreeSet<&str> = found.map(|(_, value)| name_of(value)).collect();
-        names.into_iter().map(String::from).collect()
+        own.flat_map(move |own| own.range(key([0; 8])..=key([u8::MAX; 8])))
+            .map(|(_, value)| value)
     }
 
     /// The grants of one service, or of all, as if they were used now.
@@ -147,18 +181,18 @@ impl Answers {
         all
     }
 
-    /// The answers of services without rules by name, and those that are unused and past their TTL,
-    /// with the server of each. An audit keeps its other answers, to name its addresses days later.
-    pub fn expired(
-        &self,
-        rules: &DomainRules,
-        present: &Grants,
-        now_s: u32,
-    ) -> Vec<(AnswerKey, (u32, Addr))> {
+    /// The expired answers. An audit keeps those that grant nothing, to name its addresses days later.
+    pub fn expired(&self, rules: &DomainRules, present: &Grants, now_s: u32) -> Vec<Expired> {
         let known: BTreeSet<_> = rules.services.keys().map(service_key).collect();
         let orphans = self.0.iter().filter(|it| !known.contains(it.0));
         let orphans = orphans.flat_map(|it| it.1.keys());
-        let mut all: Vec<_> = orphans.map(|key| (*key, (0, Addr::NONE))).collect();
+        let orphan = |key: &AnswerKey| Expired {
+            key: *key,
+            server: (0, Addr::NONE),
+            is_renewable: false,
+        };
+        let mut all: Vec<_> = orphans.map(orphan).collect();
+
         let uses = last_uses(present);
         for (id, own) in &rules.services {
             for (key, value) in self.of(id) {
@@ -166,7 +200,13 @@ impl Answers {
                 let idle_until = used_s.unwrap_or(value.resolved_s).saturating_add(IDLE_S);
                 let until_s = idle_until.max(value.resolved_s.saturating_add(value.ttl_s));
                 if until_s < now_s && (used_s.is_some() || !own.policy.is_audited) {
-                    all.push((*key, (own.source.number, key.answer.addr)));
+                    all.push(Expired {
+                        key: *key,
+                        server: (own.source.number, key.answer.addr),
+                        is_renewable: used_s.is_some()
+                            && !is_target(key.answer.addr)
+                            && now_s - until_s < RENEWAL_TIMEOUT_S,
+                    });
                 }
             }
         }
@@ -230,6 +270,9 @@ fn last_use(
     key: &AnswerKey,
     value: &AnswerValue,
 ) -> Option<u32> {
-    let used_s = uses.get(&(own.source.number, key.answer.addr))?;
-    own.rules_for(name_of(value)).next().map(|_| *used_s)
+    own.rules_for(name_of(value)).next()?;
+    if is_target(key.answer.addr) {
+        return Some(value.resolved_s);
+    }
+    uses.get(&(own.source.number, key.answer.addr)).copied()
 }

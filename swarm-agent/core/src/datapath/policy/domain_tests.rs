@@ -75,7 +75,7 @@ impl Maps {
 
     fn expired(&self, rules: &DomainRules, now_s: u32) -> Vec<String> {
         let found = self.answers.expired(rules, &self.grants, now_s);
-        addresses(found.into_iter().map(|it| it.0))
+        addresses(found.into_iter().map(|answer| answer.key))
     }
 }
 
@@ -210,6 +210,65 @@ fn one_connection_keeps_only_the_early_names_of_its_address_and_one_for_each_rul
     let mut expected: Vec<String> = kept.map(name).collect();
     expected.sort();
     assert_eq!(maps.answers.names(&web(), addr("192.0.2.1")), expected);
+}
+
+#[test]
+fn a_target_counts_as_the_allowed_name_that_referred_to_it() {
+    let (audit, mut maps) = (rules("none", "audit"), Maps::default());
+    let target = |name| format!("{}", target_address(name));
+    maps.resolve(&audit, "_db._tcp.a.test", &target("db.cdn.test"), [0, 60]);
+    maps.resolve(&audit, "b.test", &target("other.cdn.test"), [0, 60]);
+    let recorded = |rules: &DomainRules, name| {
+        let all = maps.answers.recorded_as(rules, &web(), name).into_iter();
+        Vec::from_iter(all.map(|(name, lookup)| format!("{name} {lookup:?}")))
+    };
+
+    assert_eq!(
+        recorded(&audit, "db.cdn.test"),
+        ["_db._tcp.a.test Observe", "db.cdn.test Observe"]
+    );
+    let rules = enforced("_db._tcp.a.test:27017");
+    assert_eq!(recorded(&rules, "db.cdn.test"), ["_db._tcp.a.test Grant"]);
+    assert_eq!(recorded(&rules, "a.test"), ["a.test Observe"]);
+    for name in ["data.db.cdn.test", "other.cdn.test", "_tcp.a.test", "test"] {
+        assert_eq!(recorded(&rules, name), [""; 0], "{name}");
+    }
+    assert_eq!(maps.answers.grants(&rules, None, 0), Grants::new());
+    assert_eq!(maps.expired(&rules, HOUR_S).len(), 0);
+    assert_eq!(maps.expired(&rules, HOUR_S + 1).len(), 2);
+}
+
+#[test]
+fn an_idle_address_closes_only_when_its_name_has_lost_it_or_no_server_replies_for_a_day() {
+    let (rules, mut maps) = (enforced("*.test"), Maps::default());
+    maps.resolve(&rules, "a.test", "192.0.2.1", [0, 60]);
+    maps.resolve(&rules, "a.test", "192.0.2.2", [0, 60]);
+    maps.resolve(&rules, "silent.test", "192.0.2.3", [0, 60]);
+    let mut renewals = Renewals::default();
+    let sweep = |maps: &mut Maps, renewals: &mut Renewals, now_s| {
+        let removed = renewals.defer(&maps.answers.expired(&rules, &maps.grants, now_s));
+        for key in &removed {
+            maps.answers.remove(key);
+        }
+        let due = renewals.due_names(&maps.answers, &web());
+        [addresses(removed), Vec::from_iter(due)].map(|list| list.join(" "))
+    };
+
+    assert_eq!(sweep(&mut maps, &mut renewals, HOUR_S), ["", ""]);
+    let both = "a.test silent.test";
+    assert_eq!(sweep(&mut maps, &mut renewals, HOUR_S + 1), ["", both]);
+
+    let present = ["192.0.2.1", "192.0.2.9"].map(|text| text.parse().unwrap());
+    for (key, value) in renewals.settle(&maps.answers, &web(), ("a.test", &present), HOUR_S + 2) {
+        maps.answers.insert(key, value);
+    }
+    for (now_s, expected) in [
+        (2 * HOUR_S + 2, ["192.0.2.2", "silent.test"]),
+        (2 * HOUR_S + 3, ["", both]),
+        (25 * HOUR_S, ["192.0.2.3", "a.test"]),
+    ] {
+        assert_eq!(sweep(&mut maps, &mut renewals, now_s), expected, "{now_s}");
+    }
 }
 
 #[test]

@@ -121,7 +121,11 @@ impl DomainRules {
         Some(&self.services.get(service)?.source.name)
     }
 
-    /// Decides about a query. `name` is in lower case, without a final dot.
+    pub(super) fn is_audited(&self, service: &ServiceId) -> bool {
+        (self.services.get(service)).is_some_and(|rules| rules.policy.is_audited)
+    }
+
+    /// Decides about a query by the rules alone. `name` is in lower case, without a final dot.
     pub fn lookup(&self, service: &ServiceId, name: &str) -> Lookup {
         let Some(ServiceRules { policy, .. }) = self.services.get(service) else {
             return Lookup::Forward;
@@ -129,7 +133,7 @@ impl DomainRules {
         let is_matched = policy.domains().any(|(pattern, _)| pattern.matches(name));
         if is_matched && !policy.is_audited {
             Lookup::Grant
-        } else if !policy.forwards_any_name() {
+        } else if !policy.forwards_any_name() && !policy.has_srv_rule_in(name) {
             Lookup::Deny
         } else if is_dns_name(name) && name.contains('.') {
             Lookup::Observe

@@ -8,7 +8,9 @@ mod domains;
 mod edges;
 mod entries;
 mod refusals;
+mod renewals;
 mod report;
+mod targets;
 #[cfg(test)]
 mod tests;
 
@@ -25,9 +27,11 @@ use swarm_model::{
 };
 
 pub use self::{
-    answers::{Answers, Grants, MAX_ANSWERS, OpenServers, Resolved},
+    answers::{Answers, Expired, Grants, MAX_ANSWERS, OpenServers, Resolved},
     domains::{DomainRules, Lookup},
     refusals::RefusedLookups,
+    renewals::Renewals,
+    targets::target_address,
 };
 pub(super) use self::{edges::End, entries::plan_policies};
 use super::numbers::{LISTS, numbers_in};

@@ -101,6 +101,11 @@ fn a_service_reaches_only_what_its_own_lookups_of_allowed_names_have_returned() 
     connect(&web, (api, 443))?;
     connect(&web, (lookup(&web, "a.b.example.org")?, 443))?;
     connect(&web, (web.resolve_ipv6("v6.example.org.")?, 443))?;
+    // Netty queries the target of an allowed CNAME by itself, and gets that rule's ports.
+    let edge = lookup(&web, "cdn.test")?;
+    connect(&web, (edge, 443))?;
+    assert_denied(&swarm, &web, edge, 81)?;
+    lookup(&other, "cdn.test").unwrap_err();
     assert_denied(&swarm, &other, api, 443)?;
     assert_denied(&swarm, &web, api, 80)?;
     until_printed(&swarm, "status", "web: a policy denies its connections")?;
@@ -110,7 +115,7 @@ fn a_service_reaches_only_what_its_own_lookups_of_allowed_names_have_returned() 
     for name in [
         "secret.evil.test",
         "example.org",
-        "cdn.test",
+        "data.cdn.test",
         "api.example.com.evil.test",
     ] {
         let refusal = format!("{:#}", lookup(&web, name).unwrap_err());
