@@ -252,10 +252,15 @@ fn outbound(from: &End, to: Party<'_>, ports: Ports) -> Judged {
         }
         _ => None,
     });
-    judge(policy.as_ref(), to, ports).map_err(|text| match doubt {
-        Some(doubt) => format!("{text}, unless {doubt}"),
-        None => text,
-    })
+    let excludes_nodes =
+        matches!(to, Party::Named(_)) && judge(policy.as_ref(), Party::Node(None), ports).is_err();
+    match (judge(policy.as_ref(), to, ports), doubt) {
+        (Ok(text), _) if excludes_nodes => Ok(format!(
+            "{text}, unless it is a node's address, which needs `nodes`"
+        )),
+        (Err(text), Some(doubt)) => Err(format!("{text}, unless {doubt}")),
+        (judged, _) => judged,
+    }
 }
 
 /// On a network that containers share without having been put there. A restricted task takes only

@@ -57,6 +57,12 @@ impl DomainPattern {
         (!self.is_wildcard).then_some(&self.domain)
     }
 
+    /// A name that another pattern matches only if it matches all names of this one.
+    pub fn typical_name(&self) -> String {
+        let label = if self.is_wildcard { "_." } else { "" };
+        format!("{label}{}", self.domain)
+    }
+
     /// Whether it matches a name in lower case.
     pub fn matches(&self, name: &str) -> bool {
         let Some(rest) = name.strip_suffix(&self.domain) else {

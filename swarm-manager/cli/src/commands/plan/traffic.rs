@@ -1,13 +1,15 @@
-//! The connections of the traffic matrix that a deployment would end, judged as by `policy check`.
+//! The connections that a deployment would end, judged as by `policy check`: those of the traffic
+//! matrix, and those that rules by DNS name have counted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_api::network::NetworkResource;
 use swarm_api::swarm::extensions::plan::{Plan, PlanAction};
 use swarm_api::swarm::service::Service;
 use swarm_api::traffic::matrix::{Edge, MAX_SINCE, Matrix, PATH, PartyKind};
-use swarm_model::labels::policy::Ports;
+use swarm_api::traffic::{POLICY, PolicyTraffic, Report};
 use swarm_model::labels::policy::check::{End, Member, Swarm};
+use swarm_model::labels::policy::{Party, Policy, Ports, Verdict, has_domains};
 use swarm_model::types::{Protocol, STACK_IMAGE_LABEL};
 
 use super::{Objects, step};
@@ -33,6 +35,41 @@ pub(super) async fn add_denials(app: &App, objects: &Objects<'_>, plan: &mut Pla
         Ok(matrix) => judge(&matrix, &before, &after, plan),
         Err(error) => plan.notes.push(format!("traffic was not checked: {error}")),
     }
+
+    let mut changed = before.iter().filter(|service| !is_same(*service));
+    if !changed.any(|(_, old)| has_domains(&old.service.labels)) {
+        return;
+    }
+    match app.client.get::<Report<PolicyTraffic>>(POLICY, &[]).await {
+        Ok(report) => {
+            let rows = report.rows.iter().map(|of_node| &of_node.row);
+            let lost = rows.filter_map(|row| Some((&row.source, lost_name(row, &before, &after)?)));
+            for (service, warning) in lost.collect::<BTreeSet<_>>() {
+                if let Some(step) = step(plan, service) {
+                    step.warnings.push(warning);
+                }
+            }
+        }
+        Err(error) => (plan.notes).push(format!("rules by DNS name were not checked: {error}")),
+    }
+}
+
+/// The warning about traffic that a rule by DNS name has allowed, if the new rules deny it.
+fn lost_name(row: &PolicyTraffic, before: &Members, after: &Members) -> Option<String> {
+    let egress = |members: &Members| Policy::egress(&members.get(&row.source)?.service.labels);
+    let (old, new) = (egress(before)?, egress(after)?);
+    let (pattern, _) = old.domains().find(|(_, rule)| rule.name == row.rule)?;
+
+    let ports = Ports::parse(&row.ports()).unwrap_or(Ports::All);
+    let verdict = new.judge(Party::Named(&pattern.typical_name()), ports);
+    let would = if pattern.exact().is_some() {
+        "would"
+    } else {
+        "may"
+    };
+    let (_, rule) = row.rule.split_once('=')?;
+    (verdict == Verdict::Denied)
+        .then(|| format!("{would} lose access to {rule}, which it has used"))
 }
 
 fn targets(member: &Member) -> impl Iterator<Item = (Protocol, u16)> {
@@ -151,4 +188,41 @@ fn judge(matrix: &Matrix, before: &Members, after: &Members, plan: &mut Plan) {
             .flat_map(|it| it.lines())
             .map(str::to_owned),
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::labels::policy::EGRESS;
+
+    use super::*;
+
+    fn web(rules: &str) -> Members {
+        let mut member = Member::default();
+        member.service.labels = [(EGRESS.into(), rules.into())].into();
+        [("web".to_owned(), member)].into()
+    }
+
+    #[test]
+    fn a_used_rule_by_name_is_lost_unless_another_covers_it() {
+        for (old, new, expected) in [
+            ("a.test:443", "b.test:443", Some("would")),
+            ("a.test:443", "a.test:80", Some("would")),
+            ("*.a.test", "b.a.test", Some("may")),
+            ("a.test:443", "a.test:443,b.test", None),
+            ("a.test", "*.test:443", None),
+            ("*.a.test", "*.test", None),
+            ("a.test:443", "outside:443", None),
+        ] {
+            let row = PolicyTraffic {
+                source: "web".into(),
+                protocol: "tcp".into(),
+                port: 443,
+                rule: format!("{EGRESS}={old}"),
+                ..PolicyTraffic::default()
+            };
+            let expected =
+                expected.map(|verb| format!("{verb} lose access to {old}, which it has used"));
+            assert_eq!(lost_name(&row, &web(old), &web(new)), expected, "{new}");
+        }
+    }
 }

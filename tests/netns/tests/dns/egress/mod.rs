@@ -133,7 +133,7 @@ fn a_service_reaches_only_what_its_own_lookups_of_allowed_names_have_returned() 
     until_printed(
         &swarm,
         "policy check web a.example.org:443",
-        "allowed by swarm.policy.egress=*.example.org:443",
+        "allowed by swarm.policy.egress=*.example.org:443, unless it is a node's address",
     )?;
     until_printed(
         &swarm,
