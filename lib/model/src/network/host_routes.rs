@@ -52,6 +52,21 @@ pub fn all(node: &Node) -> impl Iterator<Item = Subnet> {
     routes.copied().chain(addresses(node))
 }
 
+/// The /16 around each private address and route of a node. A cloud's host has routes only to its own
+/// subnet and its name server, but reaches the whole VPC, which usually is that /16.
+pub fn surroundings(node: &Node) -> impl Iterator<Item = Subnet> {
+    all(node).map(|route| {
+        let [first, second, ..] = route.address.octets();
+        if !route.address.is_private() || route.prefix_len <= 16 {
+            return route;
+        }
+        Subnet {
+            address: Ipv4Addr::new(first, second, 0, 0),
+            prefix_len: 16,
+        }
+    })
+}
+
 /// The message about the first route that an overlay network with this subnet hides from its tasks.
 pub fn overlap<'n>(
     spec: &NetworkSpec,

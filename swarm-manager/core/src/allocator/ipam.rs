@@ -114,9 +114,10 @@ fn choose_subnet(draft: &Draft<'_>, network: &Network) -> Result<Subnet, Allocat
     }
     let taken: Vec<Subnet> = others.flat_map(subnets).collect();
     // A pool that the hosts' routes cover is the operator's choice, and is still used.
-    let routes: BTreeSet<Subnet> = draft.nodes().flat_map(host_routes::all).collect();
+    let vpcs: BTreeSet<Subnet> = draft.nodes().flat_map(host_routes::surroundings).collect();
+    let routes = draft.nodes().flat_map(host_routes::all).collect();
     let addresses = draft.nodes().flat_map(host_routes::addresses).collect();
-    let mut attempts = [routes, addresses, BTreeSet::new()].into_iter();
+    let mut attempts = [vpcs, routes, addresses, BTreeSet::new()].into_iter();
     let chosen = attempts.find_map(|avoided| {
         let taken: Vec<Subnet> = taken.iter().copied().chain(avoided).collect();
         from_pools(draft.cluster()?, &network.spec, &taken)

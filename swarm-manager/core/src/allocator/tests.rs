@@ -57,10 +57,14 @@ fn ingress_comes_first_and_user_networks_follow() {
 }
 
 #[test]
-fn a_subnet_avoids_the_routes_of_all_nodes_or_at_least_their_addresses() {
+fn a_subnet_avoids_the_vpcs_of_all_nodes_or_at_least_their_routes_or_addresses() {
     for (routes, expected) in [
-        ("", "10.0.1.0/24"),
-        ("10.0.0.0/16 10.1.0.128/25", "10.1.1.0/24"),
+        ("", "10.1.0.0/24"),
+        ("10.0.0.0/20 10.1.0.2/32", "10.2.0.0/24"),
+        (
+            "10.0.0.0/20 10.1.0.2/32 10.2.0.0/15 10.4.0.0/14 10.8.0.0/13 10.16.0.0/12 10.32.0.0/11 10.64.0.0/10 10.128.0.0/9",
+            "10.0.16.0/24",
+        ),
         ("10.0.0.0/9 10.128.0.0/9", "10.0.1.0/24"),
     ] {
         let mut cluster = Cluster::new(&["n1", "n2"]);
