@@ -26,9 +26,10 @@ pub(super) fn avoided(
     nodes: &[&Node],
 ) -> BTreeSet<NodeId> {
     let failed = placements.starts.nodes_that_failed(task);
+    let isolates = |node: &Node| node.is_cut_off() && !task.attachments.is_empty();
     let suspects = nodes
         .iter()
-        .filter(|it| it.is_sick() || failed.contains(&it.id));
+        .filter(|node| node.is_sick() || isolates(node) || failed.contains(&node.id));
     let avoided = suspects.filter(|it| !may_have_data(draft, task, &it.id));
     avoided.map(|it| it.id.clone()).collect()
 }

@@ -193,6 +193,11 @@ impl Node {
             || (self.description.as_ref()).is_some_and(|it| it.findings.show_sickness())
     }
 
+    /// Whether none of the peers that its agent has last probed on the overlay replies.
+    pub fn is_cut_off(&self) -> bool {
+        (self.description.as_ref()).is_some_and(|host| host.findings.is_cut_off)
+    }
+
     /// Whether its agent has found that no task can start.
     pub fn cannot_start_tasks(&self) -> bool {
         (self.description.as_ref()).is_some_and(|it| it.findings.prevent_starts())

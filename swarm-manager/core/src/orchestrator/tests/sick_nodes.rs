@@ -3,6 +3,7 @@
 use swarm_model::types::{BindMount, Culprit, MountKind, VolumeMount};
 
 use super::*;
+use crate::fixtures;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -47,6 +48,39 @@ fn roll(cluster: &mut Cluster, service: &ServiceId, order: UpdateOrder) -> Updat
         .as_ref()
         .unwrap()
         .state
+}
+
+#[test]
+fn a_node_that_is_cut_off_keeps_its_tasks_and_gets_none_that_need_the_overlay() {
+    let mut cluster = Cluster::new(&NODES);
+    let mut spec = service_spec("web", 3);
+    spec.endpoint = Some(fixtures::publish(&[fixtures::port(8080, 80)]));
+    let web = cluster.create(spec).unwrap();
+    cluster.pass(SECOND);
+    let cut_off = |cluster: &mut Cluster, name| {
+        cluster.edit_node(name, |node| {
+            node.description.as_mut().unwrap().findings.is_cut_off = true;
+        });
+    };
+
+    cut_off(&mut cluster, "n3");
+    assert_eq!(deploy(&mut cluster, "local", 3), [1, 1, 1]);
+    cluster.update(&web, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 5 }
+    });
+    cluster.pass(SECOND);
+    assert_eq!(spread(&cluster, &web), [2, 2, 1]);
+    cluster.edit_node("n2", |node| node.spec.availability = Availability::Drain);
+    cluster.pass(30 * SECOND);
+    assert_eq!(spread(&cluster, &web), [4, 0, 1]);
+
+    // Of two nodes, both look cut off.
+    cut_off(&mut cluster, "n1");
+    cluster.update(&web, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 6 }
+    });
+    cluster.pass(SECOND);
+    assert_eq!(spread(&cluster, &web), [4, 0, 2]);
 }
 
 #[test]
