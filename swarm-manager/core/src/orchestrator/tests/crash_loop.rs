@@ -6,6 +6,7 @@ use swarm_model::{
 };
 
 use super::*;
+use crate::control::{Observations, findings};
 use crate::{
     control::create_network,
     fixtures::{network_spec, port, publish},
@@ -270,4 +271,35 @@ fn nothing_is_written_while_tasks_wait_for_what_they_need() {
         assert!(waiting.count() > 0, "{missing}");
         assert_eq!(writes_per_minute(&mut cluster), 0, "{missing}");
     }
+}
+
+#[test]
+fn a_slow_crash_loop_is_reported_without_a_gap_and_with_a_true_count() {
+    let mut cluster = Cluster::new(&["n1"]);
+    cluster.conduct = |task, now| {
+        let runs = task.status.state == TaskState::Running;
+        if runs && now.since(task.status.timestamp) >= 12 * SECOND {
+            TaskState::Failed
+        } else {
+            task.desired_state
+        }
+    };
+    cluster.create(service_spec("web", 1)).unwrap();
+    cluster.pass(35 * SECOND);
+
+    let mut summaries = Vec::new();
+    for _ in 0..120 {
+        let found = findings(&cluster.store, &Observations::default(), cluster.now);
+        let mut problems = found.problems.into_iter();
+        let crash_loop = problems.find(|problem| problem.kind == "crash-loop");
+        summaries.push(crash_loop.unwrap_or_default().summary);
+        cluster.pass(SECOND);
+    }
+
+    summaries.dedup();
+    let expected = ["2", "3", "at least 4"];
+    assert_eq!(
+        summaries,
+        expected.map(|count| alloc::format!("web.1 has ended {count} times in a row"))
+    );
 }

@@ -56,9 +56,8 @@ pub(super) fn problems(
     let without_data =
         |task: &Task| Some(Condition::join(task.missing_data().iter())).filter(|it| !it.is_empty());
     let all = [
-        (review.missing().or_else(|| review.without_node()))
-            .or_else(|| review.stalled_update())
-            .or_else(|| review.crash_loop()),
+        (review.missing().or_else(|| review.without_node())).or_else(|| review.stalled_update()),
+        review.crash_loop(),
         review.of_running(
             ProblemKind::PortClosed,
             "with a closed published port",
@@ -121,12 +120,12 @@ fn closed_port(task: &Task) -> Option<String> {
     targets.all(|it| it == first).then_some(warning.text)
 }
 
-/// The lifetimes of the tasks that have failed in a row before a running one, the newest first.
-fn crashes(slot: &[&Task], running: &Task) -> Vec<Duration> {
+/// The lifetimes of the tasks that have failed in a row before the present one, the newest first.
+fn crashes(slot: &[&Task], present: &Task) -> Vec<Duration> {
     let lifetime = |task: &&Task| {
         let life = task.status.timestamp.since(task.started?.reported);
         let has_crashed = task.status.state == TaskState::Failed && life < SLOW_CRASH;
-        (has_crashed && task.spec_version == running.spec_version).then_some(life)
+        (has_crashed && task.spec_version == present.spec_version).then_some(life)
     };
     let ended = slot.iter().filter(|task| !is_live(task));
     ended.map_while(lifetime).collect()
@@ -321,16 +320,34 @@ impl Review<'_> {
         Some(problem)
     }
 
-    /// Keeps a service in the list while its failing tasks run, until one has lived twice as long.
+    /// Stands while a slot's tasks fail, also between two of them, until one has lived twice as long.
     fn crash_loop(&self) -> Option<Problem> {
+        let history =
+            (self.store.cluster()).map(|cluster| cluster.spec.task_history_retention_limit);
         self.slots.iter().find_map(|slot| {
-            let task = slot.iter().find(|task| self.runs(task))?;
+            let failure = last_failure(slot)?;
+            // `missing` explains a job, and a task that has never had a process.
+            let has_crashed =
+                failure.status.state != TaskState::Rejected && !self.service.spec.mode.is_job();
+            let waiting = || slot.iter().find(|task| has_crashed && is_live(task));
+            let task = slot.iter().find(|task| self.runs(task)).or_else(waiting)?;
+
             let lifetimes = crashes(slot, task);
             let longest = lifetimes.iter().max().copied().unwrap_or_default();
-            let is_young = self.now.since(task.started?.seen) < GRACE.max(longest * 2);
-            let ends = task.early_ends.max(lifetimes.len().try_into().ok()?);
-            let failure = last_failure(slot).filter(|_| is_young && ends >= CRASH_LOOP)?;
-            let summary = format!("{} has ended {ends} times in a row", task.name());
+            let due = task.meta.created_at.max(task.start_after);
+            let since = task.started.map_or(due, |start| start.seen);
+            let is_young = self.now.since(since) < GRACE.max(longest * 2);
+            let counted = u32::try_from(lifetimes.len()).ok()?;
+            let ends = task.early_ends.max(counted);
+            if !is_young || ends < CRASH_LOOP {
+                return None;
+            }
+
+            let fills_history = counted > task.early_ends
+                && lifetimes.len() + 1 == slot.len()
+                && history.is_some_and(|limit| (0..=i64::from(counted) + 1).contains(&limit));
+            let bound = if fills_history { "at least " } else { "" };
+            let summary = format!("{} has ended {bound}{ends} times in a row", task.name());
             Some(with_error_of(
                 self.problem(ProblemKind::CrashLoop, summary),
                 failure,
