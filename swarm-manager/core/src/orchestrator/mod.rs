@@ -298,7 +298,7 @@ fn decide_all(context: Context<'_>, slots: &Slots<'_>) -> Plan {
     let mut plan = Plan::default();
     match &context.service.cron {
         Some(status) if cron::clear_the_way(context, status, &mut plan) => {}
-        None if mode::job::remove_earlier_runs(context, &mut plan) => {}
+        None if mode::job::end_earlier_runs(context, &mut plan) => {}
         Some(_) | None => return plan,
     }
     match context.service.spec.mode {

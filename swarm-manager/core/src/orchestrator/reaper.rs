@@ -7,7 +7,7 @@ use swarm_model::{
     id::{ServiceId, TaskId},
     limits::MAX_TASK_HISTORY,
     store::Draft,
-    types::{ClusterSpec, Service, Task, TaskState},
+    types::{ClusterSpec, Service, Task, TaskState, Version},
 };
 
 use super::{
@@ -27,7 +27,7 @@ pub(super) fn reap(
     if !tasks.iter().any(|task| task.status.state.is_terminal()) {
         return;
     }
-    let mut history: BTreeMap<SlotKey, Vec<&Task>> = BTreeMap::new();
+    let mut history: BTreeMap<(SlotKey, Option<Version>), Vec<&Task>> = BTreeMap::new();
     let mut gone: Vec<TaskId> = Vec::new();
     for task in tasks {
         match service {
@@ -35,8 +35,9 @@ pub(super) fn reap(
             Some(service) if service.is_on_trial(&task.id) => {}
             // A cron job keeps whole runs.
             Some(service) if task.desired_state != TaskState::Remove && service.cron.is_none() => {
-                let slot = history.entry(SlotKey::of(service, task)).or_default();
-                slot.push(task);
+                // The earlier runs of a job must not displace the attempts that its policy counts.
+                let key = (SlotKey::of(service, task), task.job_iteration);
+                history.entry(key).or_default().push(task);
             }
             Some(_) | None if may_go(task) => gone.push(task.id.clone()),
             Some(_) | None => {}

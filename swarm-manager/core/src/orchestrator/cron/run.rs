@@ -1,23 +1,20 @@
 //! The tasks of a cron job. The rules of the job's mode apply to those of the run in progress.
 //! Those of earlier runs are stopped, and stay with their logs.
 
-use alloc::{collections::BTreeSet, vec::Vec};
-
 use swarm_model::{
     constraint::Constraint,
     devices::HostAccess,
     id::TaskId,
-    limits::MAX_TASK_HISTORY,
     rollout::is_task_dirty,
     store::Draft,
     time::Timestamp,
-    types::{Availability, CronStatus, Node, NodeState, Service, ServiceMode, Task, TaskState},
+    types::{Availability, CronStatus, Node, NodeState, Service, ServiceMode, TaskState},
 };
 
 use crate::orchestrator::{
     Context, Plan, dirty_slots,
-    mode::job::{delays_run, has_succeeded},
-    reaper, restart,
+    mode::job::{delays_run, has_succeeded, oldest_kept_run, retire},
+    restart,
     slots::{Slot, SlotKey, Slots, is_of_current_run},
 };
 
@@ -86,13 +83,9 @@ pub(in crate::orchestrator) fn clear_the_way(
     plan: &mut Plan,
 ) -> bool {
     let (service, run) = (context.service, status.running());
-    let tasks: Vec<&Task> = context.draft.tasks_of_service(&service.id).collect();
-    let runs: BTreeSet<_> = tasks.iter().map(|task| task.job_iteration).collect();
-    let kept = reaper::limit(context.draft).cast_unsigned();
-    let kept = usize::try_from(kept.clamp(1, MAX_TASK_HISTORY)).unwrap_or(usize::MAX);
-    let oldest = runs.into_iter().nth_back(kept - 1).flatten();
+    let oldest = oldest_kept_run(context);
     let mut is_clear = true;
-    for task in tasks {
+    for task in context.draft.tasks_of_service(&service.id) {
         let state = task.status.state;
         if run.is_some() && is_of_current_run(service, task) {
             // The update may be what lets it find a node.
@@ -102,11 +95,7 @@ pub(in crate::orchestrator) fn clear_the_way(
             }
             continue;
         }
-        if task.job_iteration < oldest {
-            plan.stop(&task.id, TaskState::Remove);
-        } else if task.is_wanted() && state != TaskState::Complete {
-            plan.stop(&task.id, TaskState::Shutdown);
-        }
+        retire(task, oldest, plan);
         is_clear &= run.is_none_or(|run| !delays_run(context, task, run.started_at, plan));
     }
     run.is_some() && is_clear

@@ -1,7 +1,7 @@
 //! Jobs: services whose tasks run until they have succeeded. A failed task is replaced as the
 //! restart policy allows, a task that succeeded never. Every update of a job runs all of it again:
-//! the tasks of earlier runs are removed, and the new ones are made when those have ended. For a job
-//! with a schedule, `cron` decides both.
+//! the tasks of earlier runs are stopped, and the new ones are made when those have ended. The last
+//! runs stay with their logs. For a job with a schedule, `cron` decides when a run begins.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -10,11 +10,11 @@ use swarm_model::{
     labels::node_wait,
     limits,
     time::Timestamp,
-    types::{DEFAULT_STOP_GRACE_PERIOD, NodeState, Task, TaskState},
+    types::{DEFAULT_STOP_GRACE_PERIOD, NodeState, Task, TaskState, Version},
 };
 
 use crate::orchestrator::{
-    Context, NewTask, Plan, restart,
+    Context, NewTask, Plan, reaper, restart,
     slots::{Slot, SlotKey, Slots, is_of_current_run},
 };
 
@@ -22,16 +22,37 @@ use crate::orchestrator::{
 const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Returns whether the current run may get tasks.
-pub(in crate::orchestrator) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) -> bool {
-    let began = context.service.job_status.map(|job| job.last_execution);
+pub(in crate::orchestrator) fn end_earlier_runs(context: Context<'_>, plan: &mut Plan) -> bool {
+    let Some(job) = context.service.job_status else {
+        return true;
+    };
+    let oldest = oldest_kept_run(context);
     let mut is_clear = true;
     for task in context.draft.tasks_of_service(&context.service.id) {
         if !is_of_current_run(context.service, task) {
-            plan.stop(&task.id, TaskState::Remove);
-            is_clear &= began.is_none_or(|began| !delays_run(context, task, began, plan));
+            retire(task, oldest, plan);
+            is_clear &= !delays_run(context, task, job.last_execution, plan);
         }
     }
     is_clear
+}
+
+/// The oldest run whose tasks the history keeps. Its limit counts runs.
+pub(in crate::orchestrator) fn oldest_kept_run(context: Context<'_>) -> Option<Version> {
+    let tasks = context.draft.tasks_of_service(&context.service.id);
+    let runs: BTreeSet<_> = tasks.map(|task| task.job_iteration).collect();
+    let kept = reaper::limit(context.draft).cast_unsigned();
+    let kept = usize::try_from(kept.clamp(1, limits::MAX_TASK_HISTORY)).unwrap_or(usize::MAX);
+    runs.into_iter().nth_back(kept - 1).flatten()
+}
+
+/// Stops a task of a run that is over, and removes it if the history no longer keeps that run.
+pub(in crate::orchestrator) fn retire(task: &Task, oldest: Option<Version>, plan: &mut Plan) {
+    if task.job_iteration < oldest {
+        plan.stop(&task.id, TaskState::Remove);
+    } else if task.is_wanted() && task.status.state != TaskState::Complete {
+        plan.stop(&task.id, TaskState::Shutdown);
+    }
 }
 
 /// Whether a run that has begun waits for this task of an earlier one, which may have a process.

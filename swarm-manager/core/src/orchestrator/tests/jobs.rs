@@ -184,13 +184,33 @@ fn every_update_of_a_job_runs_it_again() {
     assert!(second.last_execution > first.last_execution);
     assert_eq!(cluster.service(&id).update_status, None);
     cluster.run();
-    assert_eq!(cluster.table(&id), ["0 n1 running/complete v2"]);
-    cluster.pass(10 * SECOND);
     assert_eq!(
         cluster.table(&id),
-        ["0 n1 complete/complete v2", "1 n1 complete/complete v2"]
+        [
+            "0 n1 complete/complete v1",
+            "0 n1 running/complete v2",
+            "1 n1 shutdown/shutdown v1"
+        ]
     );
+    assert_eq!(counts(&cluster, &id), (1, 1, 0));
+    cluster.pass(10 * SECOND);
     assert_eq!(counts(&cluster, &id), (0, 1, 2));
+}
+
+#[test]
+fn a_job_keeps_the_tasks_of_as_many_runs_as_the_history_limit() {
+    let mut cluster = Cluster::new(&["n1"]);
+    cluster.conduct = works;
+    let id = cluster.create(replicated(1, 1)).unwrap();
+    for _ in 0..6 {
+        cluster.pass(3 * SECOND);
+        cluster.update(&id, |spec| spec.task.force_update += 1);
+    }
+    cluster.pass(3 * SECOND);
+
+    let kept = (3..=7).map(|version| alloc::format!("0 n1 complete/complete v{version}"));
+    assert_eq!(cluster.table(&id), Vec::from_iter(kept));
+    assert_eq!(counts(&cluster, &id), (0, 1, 1));
 }
 
 #[test]

@@ -170,7 +170,10 @@ fn a_job_that_gets_a_schedule_keeps_its_run_and_one_that_loses_it_runs() {
     assert_eq!(last_state(&cluster, &id), RunState::Succeeded);
     cluster.update(&id, |spec| spec.annotations.labels.clear());
     cluster.run();
-    assert_eq!(cluster.table(&id), ["0 n1 complete/complete v3"]);
+    assert_eq!(
+        cluster.table(&id),
+        ["0 n1 complete/complete v1", "0 n1 complete/complete v3"]
+    );
     assert_eq!(cluster.service(&id).cron, None);
 }
 
@@ -215,7 +218,8 @@ fn a_label_that_an_earlier_release_stored_unchecked_leaves_an_ordinary_job() {
     cluster.update(&id, |spec| set(spec, &["schedule=*/10 * * * * *"]));
     assert_eq!(runs_in(&mut cluster, &id, 10), [20]);
     roll_back(&mut cluster, &id);
-    assert_eq!(cluster.table(&id), ["0 n1 complete/complete v3"]);
+    let runs = [1, 2, 3].map(|version| format!("0 n1 complete/complete v{version}"));
+    assert_eq!(cluster.table(&id), runs);
 }
 
 #[test]
