@@ -6,13 +6,13 @@ use core::cmp::Ordering;
 use serde_json::Value;
 
 use super::{
-    is_hidden,
+    escapers, is_hidden,
     show::{show, truth},
 };
 
 const NAMES: &[&str] = &[
     "and", "or", "not", "eq", "ne", "lt", "le", "gt", "ge", "len", "index", "slice", "print",
-    "printf", "println",
+    "printf", "println", "html", "js", "urlquery",
 ];
 /// Longest text in bytes that `printf` makes. Its widths could otherwise make a short template fill
 /// the memory.
@@ -55,6 +55,9 @@ pub fn call(name: &str, args: &[Value]) -> Result<Value, String> {
         ("index", [value, keys @ ..]) => index(value, keys)?,
         ("slice", [value, bounds @ ..]) => slice(value, bounds)?,
         ("print", _) => print(args).into(),
+        ("html", _) => escapers::html(&print(args)).into(),
+        ("js", _) => escapers::js(&print(args)).into(),
+        ("urlquery", _) => escapers::urlquery(&print(args)).into(),
         ("println", _) => (args.iter().map(show).collect::<Vec<_>>().join(" ") + "\n").into(),
         ("printf", [Value::String(format), rest @ ..]) => printf(format, rest)?.into(),
         _ => return Err(format!("wrong number or type of args for {name}")),

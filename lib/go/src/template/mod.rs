@@ -5,6 +5,7 @@
 //! The command line uses it for `--format`, and the model's `spec_templates` for the
 //! specifications of services.
 
+mod escapers;
 mod eval;
 mod functions;
 mod lexer;

@@ -9,9 +9,10 @@ pub(super) use version::VERSION;
 
 use std::fmt::Display;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use swarm_api::container::view::ContainerSummary;
 use swarm_api::system::disk_usage::{DiskUsage, NetworksPruned};
+use swarm_go::template::ABSENT;
 
 use self::dial_stdio::DIAL_STDIO;
 use super::prune::{self, Prune};
@@ -232,10 +233,18 @@ async fn events(app: &mut App, matches: &Matches) -> Outcome {
         .collect();
     let response = app.client.stream("/events", &query).await?;
     each_line(response, |event: Value| match &template {
-        Some(template) => app.put(&(template.execute(&event, Mode::Rows)? + "\n")),
+        Some(template) => app.put(&(template.execute(&as_structure(event), Mode::Rows)? + "\n")),
         None => app.say(escape::line(&describe(&event).to_string())),
     })
     .await
+}
+
+/// Lets templates use Go's names of an event's fields, as `.TimeNano` for `timeNano`.
+fn as_structure(mut event: Value) -> Value {
+    if let Value::Object(fields) = &mut event {
+        fields.insert(ABSENT.to_owned(), Value::Object(Map::new()));
+    }
+    event
 }
 
 /// An event on one line, with its time and what is known about its object.
@@ -311,4 +320,19 @@ pub(super) fn remove_networks<'a>(app: &'a App, matches: &'a Matches) -> Prune<'
         let lines: String = names.map(|name| name + "\n").collect();
         Ok((prune::list("Networks", &lines), 0))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_event_has_the_fields_of_go_in_a_template_and_those_of_the_api_in_json() {
+        let event = json!({"scope": "swarm", "time": 1, "timeNano": 2});
+        let template = Template::parse("{{.Scope}} {{.Time}} {{.TimeNano}} {{json .}}").unwrap();
+        let text = template.execute(&as_structure(event.clone()), Mode::Rows);
+        assert_eq!(text.unwrap(), format!("swarm 1 2 {event}"));
+    }
 }

@@ -162,6 +162,7 @@ pub(super) const SERVICE: Shape = Fields(&[
     ("platform", ignored(&TEXT)),
     ("ports", List(&PORT)),
     ("post_start", UNSUPPORTED),
+    ("pre_start", UNSUPPORTED),
     ("pre_stop", UNSUPPORTED),
     ("privileged", ignored(&BOOL)),
     ("profiles", TEXTS),

@@ -22,6 +22,13 @@ fn render(source: &str) -> Result<String, TemplateError> {
 fn templates_print_what_gos_print() {
     for (source, expected) in [
         ("plain", "plain"),
+        (
+            "{{html `<a b='c'>&\"ü`}}",
+            "&lt;a b=&#39;c&#39;&gt;&amp;&#34;ü",
+        ),
+        ("{{js `a='<\"ü\\\n`}}", r#"a\u003D\'\u003C\"ü\\\u000A"#),
+        ("{{`a b&ü/~` | urlquery}}", "a+b%26%C3%BC%2F~"),
+        ("{{urlquery 1 2 .ID}}", "1+2abc"),
         ("{{.ID}}-{{.Spec.Name}}", "abc-web"),
         ("{{ .Spec.Labels }}", "map[a:1 b:2]"),
         ("{{.Spec.Labels.a}}", "1"),
