@@ -78,8 +78,11 @@ async fn a_probe_that_hangs_is_killed_with_all_it_started() {
     let world = World::new().await;
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
+    // This first process reaps no orphan.
+    setup.spec.args = shell("exec sleep 999");
+    setup.spec.stop_signal = "SIGKILL".into();
     setup.spec.healthcheck = Some(Healthcheck {
-        test: vec!["CMD-SHELL".into(), "echo half; sleep 77; true".into()],
+        test: vec!["CMD-SHELL".into(), "echo half; sleep 77 | cat; true".into()],
         interval: Duration::from_millis(10),
         timeout: Duration::from_millis(300),
         retries: 4,
@@ -97,7 +100,9 @@ async fn a_probe_that_hangs_is_killed_with_all_it_started() {
     }
     let left = shell_in(&executor, &id, "ps | grep '[s]leep 77' | wc -l").await;
     // One probe may be in progress: its shell, and what that has started.
-    assert!(left.trim().parse::<u32>().unwrap() <= 2, "{left}");
+    assert!(left.trim().parse::<u32>().unwrap() <= 3, "{left}");
+    let orphans = shell_in(&executor, &id, "ps -o ppid | grep -w 1 | wc -l").await;
+    assert_eq!(orphans.trim(), "0");
 
     // An executor that is dropped while it starts a probe delays the container's removal by 30 s.
     executor.stop(&id, None).await.unwrap();

@@ -10,8 +10,6 @@ use containerd_client::services::v1::{
     DeleteProcessRequest, ExecProcessRequest, StartRequest, WaitRequest,
 };
 use futures::StreamExt;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 use oci_spec::runtime::Process;
 use prost_types::Any;
 use swarm_agent_logs::LogSource;
@@ -24,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::record::runtime_spec;
 use super::rootfs::{Root, command};
+use super::session::kill_session;
 use super::start::start_exit_code;
 use super::stdio::make_fifo;
 use super::store::ContainerStore;
@@ -187,7 +186,7 @@ impl ExecRunner {
         };
         let pid = started.inspect_err(|_| remove_pipes(&pipes.path))?;
         if abandoned.is_cancelled() {
-            kill_session(id, pid);
+            kill_session(id, pid).await;
         }
 
         let resize = spec.tty.then(|| self.follow_size(id, exec_id.clone()));
@@ -394,15 +393,6 @@ impl ExecRunner {
         let task = self.containers.task(id).await?;
         let task = task.ok_or_else(|| Error::NotRunning { id: id.clone() })?;
         Root::open(Path::new(&format!("/proc/{}/root", task.pid)))
-    }
-}
-
-/// Kills a command with all processes of its session. It leads one, as runc starts it.
-pub(super) fn kill_session(id: &ContainerId, pid: u32) {
-    let leader = i32::try_from(pid).ok().filter(|pid| *pid > 1);
-    let killed = leader.map(|pid| killpg(Pid::from_raw(pid), Signal::SIGKILL));
-    if let Some(Err(errno)) = killed {
-        tracing::debug!(container = %id, %errno, "a command has ended by itself");
     }
 }
 

@@ -22,8 +22,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::exec::{ExecRunner, kill_session};
+use super::exec::ExecRunner;
 use super::record::Record;
+use super::session::kill_session;
 use super::store::ContainerStore;
 use crate::containerd::client::Api;
 use crate::containerd::publisher::Publisher;
@@ -283,13 +284,18 @@ impl Check {
         let code = if let Ok(code) = tokio::time::timeout(self.plan.timeout, end).await {
             code?
         } else {
-            kill_session(&self.id, stream.pid);
+            let in_time = printed.len();
+            let was_running = kill_session(&self.id, stream.pid).await;
             // The next probe starts only when this one is gone, so that they do not pile up.
             let code = self
                 .watched(Instant::now(), self.end_of(&mut stream, &mut printed))
                 .await?;
+            if was_running {
+                // A shell reports the end of its children.
+                printed.truncate(in_time);
+            }
             // Otherwise it has ended in time, and only the runtime's report was late.
-            if code == 128 + SIGKILL {
+            if was_running || code == 128 + SIGKILL {
                 return Ok((-1, timeout_output(&self.plan, &self.masked(printed))));
             }
             code

@@ -32,6 +32,7 @@ pub(crate) mod pause;
 mod prepare_start;
 pub(crate) mod record;
 pub(crate) mod rootfs;
+mod session;
 mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;
