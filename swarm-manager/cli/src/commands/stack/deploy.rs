@@ -12,7 +12,7 @@ use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_model::labels::start;
 use swarm_model::types::FileKind;
 
-use super::dry_run::DryRun;
+use super::dry_run::{DryRun, is_unchanged};
 use super::ports::{self, Holders};
 use super::preflight::{self, Existing};
 use super::remove::{POLL, remove_object};
@@ -323,6 +323,11 @@ async fn update_service(
     app.say(format_args!("Updating service {name} (id: {id})"))?;
     let warning = complete(app, options, &mut spec, auth.as_deref(), Some(known)).await;
     spec.task_template.force_update = known.spec.task_template.force_update;
+    // Every update wakes a service. New credentials must reach it all the same.
+    if known.sleep_state() == "asleep" && auth.is_none() && is_unchanged(app, &spec).await {
+        return Ok(id.clone());
+    }
+
     let changed = Service {
         spec,
         ..known.clone()

@@ -2,9 +2,11 @@
 
 use serde_json::json;
 use swarm_api::swarm::extensions::plan::{
-    self as api, PlanKind, PlanRefusal, PlanRequest, PlanService, PlanStep, RefusedField,
+    self as api, PlanAction, PlanKind, PlanRefusal, PlanRequest, PlanService, PlanStep,
+    RefusedField,
 };
 use swarm_api::swarm::service::Service;
+use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_model::types::FileKind;
 
 use super::changes;
@@ -15,6 +17,20 @@ use crate::app::App;
 use crate::commands::plan::{self, Format, Objects};
 use crate::compose::{Plan, Planned, Stack, reworded};
 use crate::error::{CliError, Outcome};
+
+/// Whether the managers know that a service has this specification already. They complete
+/// specifications, so the client cannot compare them itself.
+pub(super) async fn is_unchanged(app: &App, spec: &ServiceSpec) -> bool {
+    let request = PlanRequest {
+        services: vec![PlanService {
+            spec: json!(spec),
+            rollback: false,
+        }],
+        ..PlanRequest::default()
+    };
+    let found: Result<api::Plan, _> = app.client.post(api::PATH, &[], &request).await;
+    found.is_ok_and(|plan| matches!(&plan.steps[..], [step] if step.action == PlanAction::Keep))
+}
 
 /// A stack whose files and whose place in the swarm the client has checked.
 pub(super) struct DryRun<'a> {

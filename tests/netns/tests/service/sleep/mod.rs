@@ -293,3 +293,26 @@ fn without_a_quorum_clients_get_a_reset_and_the_service_wakes_with_its_return() 
         Ok(())
     })
 }
+
+#[test]
+fn only_a_deployment_that_changes_a_sleeping_service_wakes_it() -> Result<()> {
+    let swarm = Swarm::up(1)?;
+    let file = swarm.lab.directory().join("wiki.yml");
+    let deploy = |edition: u8| {
+        let image = swarm.lab.web_image();
+        let stack = format!(
+            "services: {{web: {{image: '{image}', ports: ['8080:80'], environment: [EDITION={edition}], \
+             deploy: {{labels: [swarm.sleep.after=10s]}}}}}}"
+        );
+        std::fs::write(&file, stack)?;
+        swarm.run(&format!("stack deploy -d -c {} wiki", file.display()))
+    };
+    deploy(1)?;
+    until_asleep(&swarm, "wiki_web")?;
+
+    deploy(1)?;
+    assert_eq!(state(&swarm, "wiki_web")?, "asleep");
+    deploy(2)?;
+    assert_eq!(woken_by(&swarm, "wiki_web")?, "an update");
+    Ok(())
+}
