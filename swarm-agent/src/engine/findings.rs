@@ -6,7 +6,7 @@ use futures::future::{MaybeDone, join_all, maybe_done};
 use swarm_agent_core::findings::{duplicate, unauthenticated, unavailable, without_leader};
 use swarm_api::system::facts::{Membership, MembershipState};
 use swarm_model::{
-    error::{Code, ControlError, Reason},
+    error::{Code, ControlError},
     id::NodeId,
     requests::{Findings, ManagerFinding},
 };
@@ -74,7 +74,7 @@ pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> 
     // The manager that was asked may be the only one that is down, or cut off.
     let replies = managers.iter().filter(|(_, it)| it.is_reachable);
     let has_majority = replies.clone().count() > managers.len() / 2;
-    if has_majority && error.reason != Some(Reason::NoLeader) {
+    if has_majority {
         let clients = replies.filter_map(|(addr, _)| link.connect_to(*addr).ok());
         let found = join_all(clients.map(|it| ask_leader(it, MANAGER_TIMEOUT))).await;
         if let Some(found) = found.into_iter().flatten().next() {

@@ -6,6 +6,7 @@ use alloc::{
     format,
     vec::Vec,
 };
+use core::net::IpAddr;
 
 use swarm_model::{
     floor,
@@ -20,6 +21,7 @@ use swarm_model::{
 use super::{GRACE, Observations, expiries::time_left, health, is_ready, subject};
 
 const DOWN: &str = "the node is down";
+const UNREACHABLE: &str = "the leader cannot reach it";
 const NOT_CONNECTED: &str = "the node is not connected";
 
 /// Names the nodes that share a hostname by their identifiers, so that the advised commands work.
@@ -50,12 +52,38 @@ pub(super) fn of_managers(seen: &Observations) -> Vec<Problem> {
     let (left, needed) = (all - lost.clone().count(), all / 2 + 1);
     let summary = format!("{left} of {all} managers reply, and the quorum is {needed}");
     let problem = |node| {
-        let fault = reported(node).and_then(health::disk_fault);
-        Problem::new(ProblemKind::Quorum, subject(node), &summary)
-            .because(fault.as_deref().unwrap_or("the leader cannot reach it"))
+        let problem = Problem::new(ProblemKind::Quorum, subject(node), &summary);
+        why_unreachable(problem, node)
     };
     let rivals = seen.nodes.iter().filter(|it| seen.rivals.contains(&it.id));
     lost.map(problem).chain(rivals.map(split)).collect()
+}
+
+/// Adds what the session of a manager's agent shows about the manager.
+fn why_unreachable(problem: Problem, node: &Node) -> Problem {
+    let description = node.description.as_ref().filter(|_| is_ready(node));
+    let Some((host, manager)) = description.zip(node.manager.as_ref()) else {
+        return problem.because(UNREACHABLE);
+    };
+    if let Some(fault) = health::disk_fault(&host.findings) {
+        return problem.because(fault);
+    }
+
+    let (advertised, port) = (manager.addr, manager.addr.port());
+    let is_own = |address: &IpAddr| host.addresses.contains(address);
+    match (node.status.addr).filter(|present| is_own(present) && !is_own(&advertised.ip())) {
+        Some(present) => problem
+            .because(format!(
+                "{UNREACHABLE} at {advertised}, and its host has the address {present} instead"
+            ))
+            .then(Advice::new(
+                "systemctl restart swarm-agent   # on {}, with its present address as SWARM_ADVERTISE_ADDR in /etc/default/swarm-agent",
+                [name(node)],
+            )),
+        None => problem.because(format!(
+            "{UNREACHABLE} at {advertised}, although its agent replies: a firewall blocks {port}/tcp, or the manager's process has ended or hangs"
+        )),
+    }
 }
 
 /// A node is a manager of a second cluster.

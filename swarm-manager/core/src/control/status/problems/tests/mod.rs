@@ -291,3 +291,29 @@ fn a_failed_move_is_a_problem_until_the_next_decision_about_moves() {
     );
     assert_eq!(listed(&service), "");
 }
+
+#[test]
+fn a_manager_whose_agent_replies_has_a_blocked_port_or_another_address() {
+    let cause = |address: [u8; 4]| {
+        let mut lost = node("n1");
+        lost.status.addr = Some(address.into());
+        lost.description.as_mut().unwrap().addresses = [address.into()].into();
+        lost.manager = Some(ManagerStatus {
+            raft_id: 1,
+            addr: "192.0.2.1:2377".parse().unwrap(),
+            leader: false,
+            reachability: Reachability::Unreachable,
+        });
+        let seen = Observations {
+            nodes: [lost].into(),
+            ..Observations::default()
+        };
+        nodes::of_managers(&seen).remove(0).cause
+    };
+
+    assert!(cause([192, 0, 2, 1]).contains("a firewall blocks 2377/tcp"));
+    assert_eq!(
+        cause([192, 0, 2, 9]),
+        "the leader cannot reach it at 192.0.2.1:2377, and its host has the address 192.0.2.9 instead"
+    );
+}
