@@ -3,7 +3,7 @@
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often
 //! than every 500 ms. A node is down after five missed heartbeats: 2.5 s with Docker's default
-//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are seven
+//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are eight
 //! exceptions:
 //!
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and
@@ -17,8 +17,10 @@
 //!   This does not apply to a node whose own manager is silent, too: its host is gone.
 //! - After a restore, a worker has [`REJOIN_GRACE`] for its first session.
 //! - A node whose release is too old for a session is alive while it asks for one ([`too_old`]).
+//! - No node is late while the leader suspects that none can connect to it ([`deafness`]).
 //! - Time in which the leader did not listen does not count ([`ActiveClock`]).
 
+mod deafness;
 mod host_probes;
 mod too_old;
 
@@ -141,6 +143,7 @@ pub(super) struct Sessions {
     nodes: BTreeMap<NodeId, Session>,
     /// The hosts that the shell has yet to probe.
     due_probes: BTreeMap<NodeId, IpAddr>,
+    deafness: deafness::Deafness,
     /// The intervals at the last check.
     times: Option<HeartbeatTimes>,
     /// No deadline expires before this time. The leader takes a step after every heartbeat, so
@@ -229,6 +232,11 @@ impl Sessions {
         if at < self.next_check {
             return Some(self.next_check.saturating_sub(at));
         }
+        if self.suspect_self(draft, times, at) {
+            self.next_check = at.saturating_add(CHECK_INTERVAL);
+            return Some(CHECK_INTERVAL);
+        }
+
         let (changed, next) = self.check_all(draft, times, at);
         // Only a step with nothing to write proves that the earlier transaction was applied.
         if changed.is_empty() {

@@ -18,6 +18,7 @@ use crate::{
     testing::Cluster,
 };
 
+mod deafness;
 mod heartbeat_period;
 mod large_swarm;
 mod progress;

@@ -29,6 +29,8 @@ use crate::{
 
 /// Maximal number of events that wait during a commit.
 const QUEUE: usize = 4096;
+/// The least time between two hand-overs of a manager that hears no other agent.
+const HAND_OVER_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Makes the loop, which has to run until the manager stops, and the handle for sending events to
 /// it.
@@ -49,6 +51,7 @@ pub fn new<P: Platform>(raft: RaftNode<P>) -> (DriveHandle, Drive<P>) {
         leads,
         awaits,
         waits: Vec::new(),
+        handed_over: None,
     };
     (handle, drive)
 }
@@ -65,6 +68,8 @@ pub struct Drive<P: Platform> {
     awaits: watch::Sender<u64>,
     /// See [`DriveHandle::until_programmed`].
     waits: Vec<Awaited>,
+    /// The uptime at which this manager last gave up the leadership because it heard no agent.
+    handed_over: Option<Duration>,
 }
 
 impl<P: Platform> Drive<P> {
@@ -126,7 +131,10 @@ impl<P: Platform> Drive<P> {
     async fn lead(&mut self, predecessor: Option<Duration>) {
         let began = self.raft.uptime();
         let lately = |seen: &Duration| began.saturating_sub(*seen) < AWAY_AFTER;
+        let may_hand_over =
+            (self.handed_over).is_none_or(|last| began.saturating_sub(last) >= HAND_OVER_INTERVAL);
         let mut leader = Leader::new(began, predecessor.filter(lately))
+            .with_hand_over(may_hand_over.then(|| self.raft.raft_id()))
             .with_capacity(self.raft.platform().capacity())
             .with_retention(self.raft.platform().retention())
             .with_settling_time(self.raft.platform().settling_time());
@@ -147,6 +155,9 @@ impl<P: Platform> Drive<P> {
             leader.note_lost_managers(self.raft.lost_managers(began));
             let step = self.step(&mut leader);
             self.probe_hosts(&mut leader);
+            if leader.take_hand_over() {
+                self.hand_over().await;
+            }
             self.follow_waits(&leader);
             if let Some(transaction) = step.transaction {
                 self.commit(transaction).await;
@@ -182,6 +193,14 @@ impl<P: Platform> Drive<P> {
             }
         }
         false
+    }
+
+    async fn hand_over(&mut self) {
+        tracing::warn!(
+            "no other node's agent is heard, although the managers reply; handing the leadership over, because a firewall may block this manager's port"
+        );
+        self.handed_over = Some(self.raft.uptime());
+        self.raft.transfer_leadership().await;
     }
 
     /// Probes the hosts of late agents at this manager's port, which firewalls open between nodes.

@@ -5,6 +5,7 @@ mod clocks;
 mod clones;
 mod hangs;
 mod health;
+mod managers;
 mod name_servers;
 mod registry;
 mod saturated;
