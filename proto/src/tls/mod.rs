@@ -25,7 +25,8 @@ pub use connect::{anonymous, anonymous_to, any_manager, exact_node, unix, unveri
 pub use credentials::csr::{Csr, CsrError, new_csr};
 pub use credentials::node_keys::{NodeKeys, SealedKeyError};
 pub use credentials::{
-    CA_FILE, CERT_FILE, Credentials, CredentialsError, KEY_FILE, reseal_key, was_key_exposed,
+    CA_FILE, CERT_FILE, Credentials, CredentialsError, KEY_FILE, is_key_sealed, reseal_key,
+    was_key_exposed,
 };
 pub use identity::{Identity, Peer};
 pub use issuer::{issuer_of, root_expiry, root_issuer};

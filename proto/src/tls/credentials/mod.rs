@@ -129,6 +129,11 @@ pub fn reseal_key(dir: &Path, keys: &NodeKeys) -> Result<bool, CredentialsError>
     Ok(true)
 }
 
+/// Whether the private key on disk is encrypted, as on a manager with autolock.
+pub fn is_key_sealed(dir: &Path) -> Result<bool, CredentialsError> {
+    Ok(read_key(dir)?.is_some_and(|text| NodeKeys::sealed_with(&text).is_some()))
+}
+
 /// Whether the private key on disk is encrypted now but was in plain text before.
 pub fn was_key_exposed(dir: &Path) -> Result<bool, CredentialsError> {
     Ok(read_key(dir)?.is_some_and(|text| NodeKeys::was_exposed(&text)))

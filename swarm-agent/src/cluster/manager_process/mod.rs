@@ -1,10 +1,11 @@
 //! The manager's process: the agent starts it as an unprivileged user, starts it again when it
-//! dies, and ends it when the node stops being a manager. The manager outlives the agent on
+//! dies or hangs, and ends it when the node stops being a manager. The manager outlives the agent on
 //! purpose, because every restart of a manager may cost the swarm an election. An agent that starts
 //! beside a running manager adopts it, unless its binary was replaced meanwhile.
 
 pub(crate) mod command_line;
 pub(crate) mod failure;
+mod liveness;
 mod log;
 mod user;
 
@@ -331,6 +332,10 @@ async fn supervise(
                     break;
                 }
                 () = ended(pid) => warn!(%pid, "manager ended"),
+                () = liveness::until_hung(&command.socket, &command.certificates) => {
+                    warn!(%pid, "the manager has not replied for a minute: restarting it");
+                    force_stop(pid).await;
+                }
                 never = log::keep_rotating(&command.log_file) => match never {},
             }
         }
@@ -394,9 +399,13 @@ async fn stop(pid: Pid) {
     }
     if timeout(STOP_DEADLINE, ended(pid)).await.is_err() {
         warn!(%pid, "manager did not end in {STOP_DEADLINE:?}, killing it");
-        if kill(pid, Signal::SIGKILL).is_ok() {
-            ended(pid).await;
-        }
+        force_stop(pid).await;
+    }
+}
+
+async fn force_stop(pid: Pid) {
+    if kill(pid, Signal::SIGKILL).is_ok() {
+        ended(pid).await;
     }
 }
 
