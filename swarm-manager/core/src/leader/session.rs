@@ -21,6 +21,7 @@
 //! - Time in which the leader did not listen does not count ([`ActiveClock`]).
 
 mod deafness;
+mod flapping;
 mod host_probes;
 mod too_old;
 
@@ -144,6 +145,7 @@ pub(super) struct Sessions {
     /// The hosts that the shell has yet to probe.
     due_probes: BTreeMap<NodeId, IpAddr>,
     deafness: deafness::Deafness,
+    losses: flapping::Losses,
     /// The intervals at the last check.
     times: Option<HeartbeatTimes>,
     /// No deadline expires before this time. The leader takes a step after every heartbeat, so
@@ -188,7 +190,7 @@ impl Session {
         }
 
         let mut down = moved(node, NodeState::Down, "", now);
-        down.status.set_conditions([reason]);
+        flapping::set_reason(&mut down, Some(reason));
         down
     }
 
@@ -217,6 +219,7 @@ impl Sessions {
 
     pub(super) fn forget(&mut self, node: &NodeId) {
         self.refused.remove(node);
+        self.losses.forget(node);
         self.nodes.remove(node);
     }
 
@@ -281,6 +284,10 @@ impl Sessions {
         let mut next: Option<Duration> = None;
         let mut changed: Vec<Node> = Vec::new();
         for node in draft.nodes() {
+            if let Some(steady) = flapping::recovered(node, now) {
+                changed.push(steady);
+                continue;
+            }
             if let Some(refusal) = self.refusal(&node.id, at) {
                 changed.extend(refusal.record(node, now));
                 next = next.or(Some(CHECK_INTERVAL));
@@ -305,11 +312,18 @@ impl Sessions {
                 session.is_extended = true;
                 session.deadline = deadline;
             }
-            if !self.refused.contains(&node.id) {
-                changed.extend(session.spare_stalled(node, times, at, now));
+            let had_session = session.id.is_some();
+            let may_stall = !self.refused.contains(&node.id);
+            let stalled = may_stall.then(|| session.spare_stalled(node, times, at, now));
+            let is_over = session.deadline <= at;
+            let expired = is_over.then(|| session.expire(node, times, at, now));
+            if let Some(mut absent) = expired.or_else(|| stalled.flatten()) {
+                if had_session {
+                    self.losses.note(&mut absent, at, now);
+                }
+                changed.push(absent);
             }
-            if session.deadline <= at {
-                changed.push(session.expire(node, times, at, now));
+            if is_over {
                 continue;
             }
             if session.is_late(times, at) {
@@ -388,7 +402,7 @@ pub(super) fn moved(node: &Node, state: NodeState, message: &str, now: Timestamp
     }
     node.status.state = state;
     let reason = (!message.is_empty()).then(|| Condition::other(message));
-    node.status.set_conditions(reason);
+    flapping::set_reason(&mut node, reason);
     node
 }
 

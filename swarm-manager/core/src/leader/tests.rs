@@ -19,6 +19,7 @@ use crate::{
 };
 
 mod deafness;
+mod flapping;
 mod heartbeat_period;
 mod large_swarm;
 mod progress;

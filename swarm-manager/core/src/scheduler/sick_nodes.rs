@@ -26,10 +26,12 @@ pub(super) fn avoided(
     nodes: &[&Node],
 ) -> BTreeSet<NodeId> {
     let failed = placements.starts.nodes_that_failed(task);
-    let isolates = |node: &Node| node.is_cut_off() && !task.attachments.is_empty();
+    let is_unreliable = |node: &Node| {
+        node.flapping().is_some() || (node.is_cut_off() && !task.attachments.is_empty())
+    };
     let suspects = nodes
         .iter()
-        .filter(|node| node.is_sick() || isolates(node) || failed.contains(&node.id));
+        .filter(|node| node.is_sick() || is_unreliable(node) || failed.contains(&node.id));
     let avoided = suspects.filter(|it| !may_have_data(draft, task, &it.id));
     avoided.map(|it| it.id.clone()).collect()
 }

@@ -103,6 +103,8 @@ kinds! {
         ReleaseTooOld,
         /// The node's agent is stopped or stalled, and its host replies. Its containers may run on.
         HostReplies,
+        /// The node has missed its heartbeats several times, last at `since`.
+        Flapping,
         /// The task waits for an earlier one on the node in `subject`, which may still write to
         /// their shared storage.
         WriterMayRun,

@@ -193,6 +193,12 @@ impl Node {
             || (self.description.as_ref()).is_some_and(|it| it.findings.show_sickness())
     }
 
+    /// The condition of a node that loses its session again and again.
+    pub fn flapping(&self) -> Option<&Condition> {
+        let mut all = self.status.conditions.iter();
+        all.find(|condition| condition.kind == ConditionKind::Flapping)
+    }
+
     /// Whether none of the peers that its agent has last probed on the overlay replies.
     pub fn is_cut_off(&self) -> bool {
         (self.description.as_ref()).is_some_and(|host| host.findings.is_cut_off)

@@ -15,7 +15,7 @@ use swarm_model::{
     types::{Condition, ConditionKind, Node, NodeState},
 };
 
-use super::{HEARTBEAT_FAILURE, Session, Sessions, moved};
+use super::{HEARTBEAT_FAILURE, Session, Sessions, flapping::set_reason, moved};
 use crate::{dispatch::HeartbeatTimes, leader::Leader};
 
 /// The heartbeat intervals before a node's deadline in which its host is probed. A punctual agent
@@ -93,7 +93,7 @@ impl Session {
 
         (self.host.has_stalled_agent && at < self.deadline).then(|| {
             let mut stalled = moved(node, NodeState::Disconnected, "", now);
-            stalled.status.set_conditions([condition()]);
+            set_reason(&mut stalled, Some(condition()));
             stalled
         })
     }
@@ -116,10 +116,11 @@ impl Sessions {
         }
 
         let mut lost = node.clone();
-        lost.status.set_conditions([Condition {
+        let reason = Condition {
             since: node.absent_since(),
             ..Condition::other(HEARTBEAT_FAILURE)
-        }]);
+        };
+        set_reason(&mut lost, Some(reason));
         Some(lost)
     }
 }

@@ -27,6 +27,21 @@ pub(super) fn problems(store: &Store, node: &Node) -> Vec<Problem> {
     found.disks.iter().map(full).chain(sickness).collect()
 }
 
+/// Stands in every state of a node that loses its session again and again.
+pub(super) fn flapping(node: &Node) -> Option<Problem> {
+    let condition = node.flapping()?;
+    let summary = "the node flaps, and new tasks avoid it";
+    let problem = Problem {
+        since: condition.since,
+        ..Problem::new(ProblemKind::NodeSick, subject(node), summary)
+    };
+    let cause = format!(
+        "{}: its host is overloaded, or its network loses packets, perhaps only those of a full MTU",
+        condition.text
+    );
+    Some(problem.because(cause).then("swarm-manager network test"))
+}
+
 /// The disks come first, because their faults also break the runtime.
 fn reported_sickness(node: &Node, found: &HostFindings) -> Option<Problem> {
     let problem = Problem::new(

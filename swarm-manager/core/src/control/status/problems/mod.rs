@@ -71,6 +71,7 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     all.extend(clocks::problems(&seen.nodes, now));
     all.extend(seen.nodes.iter().filter_map(name_servers::problem));
     all.extend(seen.nodes.iter().flat_map(|it| health::problems(store, it)));
+    all.extend(seen.nodes.iter().filter_map(health::flapping));
     all.extend(paths.problems(store));
     all.extend(paths::of_network_test(store, &seen.network_test, now));
     all.extend(nodes::denials(store, &seen.nodes));

@@ -132,7 +132,8 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
 
 fn warnings(node: &Node) -> impl Iterator<Item = Problem> {
     let all = node.status.conditions().into_owned().into_iter();
-    let all = all.filter(|it| it.kind != ConditionKind::VolumeMoving);
+    let elsewhere = [ConditionKind::VolumeMoving, ConditionKind::Flapping];
+    let all = all.filter(|condition| !elsewhere.contains(&condition.kind));
     let of_flows = [ConditionKind::FlowTableCrowded, ConditionKind::FlowsRefused];
     let (flows, all): (Vec<_>, Vec<_>) = all.partition(|it| of_flows.contains(&it.kind));
     let all = all.into_iter();
