@@ -88,7 +88,7 @@ async fn output(tool: &str, words: &[&str]) -> anyhow::Result<String> {
 
 pub(crate) async fn topology(netlink: &Netlink) -> Result<Topology, NetError> {
     let links = netlink.links().await?;
-    let mut routes = route::outside(netlink, &links).await?;
+    let mut routes = route::outside(&route::read(netlink).await?, &links);
     routes.retain(|(_, interface)| !is_nat_bridge(interface));
 
     let default_route = netlink.default_route().await?;

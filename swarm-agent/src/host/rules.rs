@@ -23,10 +23,13 @@ pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, 
     let links = netlink.links().await?;
     let mut network = interfaces::classify(&links, &netlink.addresses().await?, own);
     select_sources(&mut network, &links).await;
-    // Routes only guide the subnet allocator, so the data path does not wait for them.
-    match route::outside(netlink, &links).await {
+    // Clients outside are served without the routes, so the data path does not wait for them.
+    match route::read(netlink).await {
         Ok(routes) => {
-            network.routes = host_routes::summarise(routes.into_iter().map(|it| it.0).collect());
+            let outside = route::outside(&routes, &links).into_iter();
+            network.routes = host_routes::summarise(outside.map(|(subnet, _)| subnet).collect());
+            // Several nodes share such an address, so it is neither reported nor a source for SNAT.
+            network.addresses.extend(route::local_addresses(&routes));
         }
         Err(error) => {
             tracing::warn!(%error, "cannot read the host's routes; new networks may overlap them");

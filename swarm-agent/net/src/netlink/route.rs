@@ -4,7 +4,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteScope, RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope,
+    RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
@@ -30,6 +31,9 @@ pub struct Destination {
     pub ifindex: Option<u32>,
     /// Whether the route leads to other machines.
     pub is_unicast: bool,
+    /// Whether `ip route add local` has made it in the table `local`. Transparent proxies have such
+    /// routes in other tables.
+    pub is_added_local: bool,
 }
 
 impl Destination {
@@ -47,6 +51,9 @@ impl Destination {
             prefix_len: message.header.destination_prefix_length,
             ifindex,
             is_unicast: message.header.kind == RouteType::Unicast,
+            is_added_local: message.header.kind == RouteType::Local
+                && message.header.table == nix::libc::RT_TABLE_LOCAL
+                && message.header.protocol != RouteProtocol::Kernel,
         })
     }
 }

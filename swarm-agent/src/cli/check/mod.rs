@@ -128,7 +128,7 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
             .find(|link| Some(link.index) == underlay)
             .map(interface),
         interfaces: own.map(interface).collect(),
-        routes: route::outside(&netlink, &links).await?,
+        routes: route::outside(&route::read(&netlink).await?, &links),
         subnets: subnets(&state),
         clock_synchronised: is_clock_synchronised(),
         dockerd: is_running("dockerd"),

@@ -146,3 +146,24 @@ fn a_node_with_a_list_of_clients_drops_and_counts_the_others() {
     let drops = closed.datapath(&["drops"]).unwrap();
     assert!(drops.contains("client is not allowed"), "{drops}");
 }
+
+/// GCP's guest agent adds the addresses of load balancers and alias ranges in this way.
+#[test]
+fn an_address_by_a_local_route_serves_the_host_and_its_tasks() {
+    let lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    for prefix in ["192.0.2.7/32", "198.51.100.16/28"] {
+        let words = format!("route add to local {prefix} scope host dev eth0 proto 66");
+        ip(lab.host(1).netns(), &words);
+    }
+    let swarm = Swarm::on(lab).unwrap();
+    swarm.create_web(1).unwrap();
+    let caller = swarm.start("caller", 1, "--env=ROLE=client").unwrap();
+
+    for address in [[192, 0, 2, 7], [198, 51, 100, 31]] {
+        for client in [swarm.manager().netns().clone(), caller.netns()] {
+            swarm_tests_netns::until_page(&client, (address, PUBLISHED)).unwrap();
+        }
+    }
+    let node = swarm.run("node inspect self").unwrap();
+    assert!(!node.contains("192.0.2.7"), "{node}");
+}
