@@ -442,6 +442,15 @@ impl DataPath {
         of_nics.chain(&self.capacity_warning)
     }
 
+    /// The NICs that run the XDP program, each as `NAME (DRIVER)`.
+    pub fn xdp_nics(&self) -> Vec<String> {
+        let nics = self.config.nics.iter();
+        nics.filter(|nic| self.config.has_xdp() && self.links.is_pinned(Hook::Driver(nic.ifindex)))
+            .filter_map(|nic| links::interface_name(nic.ifindex).ok())
+            .filter_map(|name| Some(format!("{name} ({})", ethtool::driver_of(&name).ok()?)))
+            .collect()
+    }
+
     /// Switches off the tracing that a killed trace or capture has left on.
     pub fn end_abandoned_watch(&self) -> Result<(), DataPathError> {
         trace::end_abandoned(&self.config.bpffs)

@@ -134,6 +134,8 @@ pub struct Session {
     pub announcements: watch::Receiver<Announcements>,
     /// The host's addresses.
     pub addresses: watch::Receiver<Vec<std::net::IpAddr>>,
+    /// The engine labels that replace those of the hello.
+    pub engine_labels: watch::Receiver<swarm_model::types::Labels>,
     /// The plugins that the node can use.
     pub plugins: watch::Receiver<Drivers>,
     /// The devices that the node offers, but does not have now.
@@ -314,6 +316,7 @@ impl Session {
             .clone_from(&self.tunnel_keys.borrow());
         description.announcements = self.announcements.borrow().clone();
         description.addresses.clone_from(&self.addresses.borrow());
+        (description.engine_labels).extend(self.engine_labels.borrow().clone());
         description.plugins.clone_from(&self.plugins.borrow());
         (description.devices.missing).clone_from(&self.missing_devices.borrow());
         description.shutting_down = *self.shutting_down.borrow();
@@ -422,6 +425,7 @@ impl Session {
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
         let (mut plugins, mut findings) = (self.plugins.clone(), self.findings.clone());
         plugins.mark_unchanged();
+        let mut engine_labels = self.engine_labels.clone();
         let mut missing_devices = self.missing_devices.clone();
         missing_devices.mark_unchanged();
         let mut redirected = self.redirected.clone();
@@ -442,6 +446,7 @@ impl Session {
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = announcements.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = addresses.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = engine_labels.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = plugins.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = missing_devices.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = shutting_down.changed() => AgentEvent::Description(self.hello().description),

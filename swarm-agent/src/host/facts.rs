@@ -5,8 +5,7 @@ use std::{fs, io, path::Path};
 
 use nix::sys::{sysinfo::sysinfo, utsname::uname};
 use sha2::{Digest, Sha256};
-use swarm_agent_datapath::{IngressHook, xdp_nics};
-use swarm_agent_net::sandbox::is_overlay_interface;
+use swarm_agent_datapath::IngressHook;
 use swarm_api::system::facts;
 use swarm_model::{
     feature_level,
@@ -84,7 +83,7 @@ impl HostFacts {
                 .collect(),
             ..facts::HostFacts::default()
         };
-        let mut engine_labels = ingress_hook(options.ingress_hook, xdp_nics(options.ingress_hook));
+        let mut engine_labels = ingress_hook(options.ingress_hook);
         engine_labels.extend(allow_list(options));
         let devices = options.devices.offer(&engine.generic_resources);
         Ok(Self {
@@ -133,25 +132,14 @@ impl HostFacts {
     }
 }
 
-/// Where packets for published ports are forwarded, and why. A driver that refuses the program is
-/// named in the node's warnings.
-fn ingress_hook(hook: IngressHook, cards: Vec<(String, String)>) -> Labels {
-    let cards = cards
-        .into_iter()
-        .filter(|(name, _)| !is_overlay_interface(name));
-    let cards: Vec<_> = cards
-        .map(|(name, driver)| format!("{name} ({driver})"))
-        .collect();
+/// Why tc forwards the packets for published ports. The data plane replaces this label while a NIC
+/// runs the XDP program.
+fn ingress_hook(hook: IngressHook) -> Labels {
     let text = match hook {
-        IngressHook::Tc => {
-            String::from("tc: drivers are used only with --ingress-hook auto or xdp")
-        }
-        IngressHook::Auto | IngressHook::Xdp if cards.is_empty() => {
-            String::from("tc: no driver of this host is known to be faster")
-        }
-        IngressHook::Auto | IngressHook::Xdp => format!("xdp: {}", cards.join(", ")),
+        IngressHook::Tc => "tc: drivers are used only with --ingress-hook auto or xdp",
+        IngressHook::Auto | IngressHook::Xdp => "tc: no NIC of this host runs the XDP program",
     };
-    Labels::from([(String::from(INGRESS_HOOK), text)])
+    Labels::from([(String::from(INGRESS_HOOK), String::from(text))])
 }
 
 /// The node's allow-list for `policy check`, unless it would make the description too large.
@@ -202,23 +190,6 @@ mod tests {
         ] {
             assert_eq!(release_field(text, name), value, "{name}");
         }
-    }
-
-    #[test]
-    fn the_hook_of_published_ports_is_shown_with_its_reason() {
-        let cards = |all: &[(&str, &str)]| {
-            let all = all.iter();
-            all.map(|(name, driver)| ((*name).to_owned(), (*driver).to_owned()))
-                .collect()
-        };
-        let shown = |hook, all| ingress_hook(hook, cards(all)).into_values().next();
-        let real = [("eth0", "mlx5_core"), ("swhost1", "veth")];
-        let text = shown(IngressHook::Tc, &[]).unwrap();
-        assert!(text.starts_with("tc: drivers are used only"), "{text}");
-        let text = shown(IngressHook::Xdp, &real);
-        assert_eq!(text.as_deref(), Some("xdp: eth0 (mlx5_core)"));
-        let text = shown(IngressHook::Auto, &[]).unwrap();
-        assert!(text.starts_with("tc: "), "{text}");
     }
 
     #[test]

@@ -217,6 +217,7 @@ impl Node {
             ejections: plane.ejections(),
             findings: plane.findings().clone(),
             addresses: plane.addresses(),
+            engine_labels: plane.engine_labels(),
             calls: CallHandler::new(parts, plane.clone(), host),
             tunnel_keys,
             vpn_subnet: (underlay.vpn_subnet().filter(|_| !state.behind_nat))

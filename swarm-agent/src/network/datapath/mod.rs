@@ -27,7 +27,7 @@ use swarm_model::{
     bans::BanPlan,
     id::NodeId,
     matrix::Totals,
-    types::{Condition, Ejection, FloatingAddress},
+    types::{Condition, Ejection, FloatingAddress, Labels},
 };
 use tokio::sync::{oneshot, watch};
 use tracing::debug;
@@ -120,6 +120,7 @@ struct Outputs {
     ejections: watch::Sender<Vec<Ejection>>,
     findings: Findings,
     addresses: watch::Sender<Vec<IpAddr>>,
+    engine_labels: watch::Sender<Labels>,
     needs: watch::Sender<Needs>,
     tunnels: watch::Sender<BTreeSet<NodeId>>,
     bans: watch::Sender<Arc<BanPlan>>,
@@ -176,6 +177,11 @@ impl DataPlane {
     /// The host's addresses that other nodes have to know.
     pub(crate) fn addresses(&self) -> watch::Receiver<Vec<IpAddr>> {
         self.outputs.addresses.subscribe()
+    }
+
+    /// The label that names the NICs with the XDP program, if there are any.
+    pub(crate) fn engine_labels(&self) -> watch::Receiver<Labels> {
+        self.outputs.engine_labels.subscribe()
     }
 
     /// The peers that the node needs WireGuard tunnels to.

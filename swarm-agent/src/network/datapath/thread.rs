@@ -21,7 +21,8 @@ use swarm_agent_core::{
 use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure, VerifyReport};
 use swarm_model::{
     assignments::{Assignment, Assignments},
-    types::{Condition, ConditionKind, NodeDescription},
+    labels::table::INGRESS_HOOK,
+    types::{Condition, ConditionKind, Labels, NodeDescription},
 };
 use tracing::{error, warn};
 
@@ -308,6 +309,14 @@ impl Plane {
         });
     }
 
+    fn publish_xdp_nics(&self) {
+        let nics = self.datapath.xdp_nics();
+        let text = (!nics.is_empty()).then(|| format!("xdp: {}", nics.join(", ")));
+        let labels = Labels::from_iter(text.map(|text| (INGRESS_HOOK.to_owned(), text)));
+        (self.outputs.engine_labels)
+            .send_if_modified(|known| std::mem::replace(known, labels) != *known);
+    }
+
     fn attach_nics(&mut self) -> Result<(), DataPathError> {
         let mut nics = self.facts.network.nics.clone();
         nics.extend(self.tests.values().filter_map(Fixture::nic));
@@ -371,6 +380,7 @@ impl Plane {
         let report = report.inspect_err(|_| self.planner = Planner::default())?;
         self.crowded = report.pressure;
         self.warn();
+        self.publish_xdp_nics();
         if touched.is_none() {
             (self.outputs.tunnels)
                 .send_replace(self.facts.tunnels.devices.keys().cloned().collect());

@@ -254,6 +254,7 @@ fn session(
         addresses: watch::channel(Vec::new()).1,
         plugins: watch::Sender::default().subscribe(),
         missing_devices: watch::channel(Vec::new()).1,
+        engine_labels: watch::channel(swarm_model::types::Labels::new()).1,
         shutting_down: watch::channel(false).1,
         redirected: watch::channel(()).1,
         trust: watch::Sender::default(),
