@@ -11,6 +11,8 @@ const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the ejected backends are read.
 const EJECTIONS_PERIOD: Duration = Duration::from_secs(2);
+/// How often the pins, the links and the tasks' interfaces are checked.
+const REPAIR_PERIOD: Duration = Duration::from_secs(10);
 
 /// Work that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub enum MaintenanceJob {
     SweepFlows,
     /// Compare the maps with the plan and repair them: an operator may have changed them by hand.
     Verify,
+    /// Restore the pins, links and interfaces that another process has removed or set down.
+    Repair,
     /// Report the backends that the programs have ejected.
     ReportEjections,
     /// End a sample of the traffic matrix, and free its idle edges.
@@ -32,6 +36,7 @@ pub struct MaintenanceSchedule {
     swept_at: Duration,
     sweep_at: Duration,
     verify_at: Duration,
+    repair_at: Duration,
     ejections_at: Duration,
     sample_at: Duration,
 }
@@ -44,6 +49,7 @@ impl MaintenanceSchedule {
             swept_at: now,
             sweep_at: now + SWEEP_PERIOD,
             verify_at: now + verify_period,
+            repair_at: now + REPAIR_PERIOD,
             ejections_at: now + EJECTIONS_PERIOD,
             sample_at: now + SAMPLE_PERIOD,
         }
@@ -57,13 +63,19 @@ impl MaintenanceSchedule {
     /// How long there is nothing to do.
     pub fn until_due(&self, now: Duration) -> Duration {
         let next = self.sweep_at.min(self.verify_at).min(self.ejections_at);
-        next.min(self.sample_at).saturating_sub(now)
+        next.min(self.sample_at)
+            .min(self.repair_at)
+            .saturating_sub(now)
     }
 
     /// A job that is due. It counts as done, and is due again after its period, however late it
     /// was.
     pub fn due(&mut self, now: Duration) -> Option<MaintenanceJob> {
-        if self.sweep_at <= now {
+        // The other jobs need the pins.
+        if self.repair_at <= now {
+            self.repair_at = now + REPAIR_PERIOD;
+            Some(MaintenanceJob::Repair)
+        } else if self.sweep_at <= now {
             (self.swept_at, self.sweep_at) = (now, now + SWEEP_PERIOD);
             Some(MaintenanceJob::SweepFlows)
         } else if self.verify_at <= now {
@@ -115,6 +127,8 @@ mod tests {
         assert_eq!(all - done.len(), 60);
         done.retain(|(_, job)| *job != MaintenanceJob::SampleTraffic);
         assert_eq!(all - done.len(), 60 + 12);
+        done.retain(|(_, job)| *job != MaintenanceJob::Repair);
+        assert_eq!(all - done.len(), 60 + 12 + 12);
         let expected = [
             (30, MaintenanceJob::SweepFlows),
             (60, MaintenanceJob::SweepFlows),
@@ -126,6 +140,7 @@ mod tests {
         assert_eq!(done, expected);
         // A machine that has slept for an hour does each job once.
         now += MINUTE * 60;
+        assert_eq!(schedule.due(now), Some(MaintenanceJob::Repair));
         assert_eq!(schedule.due(now), Some(MaintenanceJob::SweepFlows));
         assert_eq!(schedule.due(now), Some(MaintenanceJob::Verify));
         assert_eq!(schedule.due(now), Some(MaintenanceJob::ReportEjections));

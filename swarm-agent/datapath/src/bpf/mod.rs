@@ -3,4 +3,5 @@
 
 pub(crate) mod bpffs;
 pub(crate) mod mapping;
+pub(crate) mod pins;
 pub(crate) mod syscall;

@@ -18,7 +18,9 @@ const BPF_MAP_LOOKUP_ELEM: libc::c_long = 1;
 const BPF_MAP_UPDATE_ELEM: libc::c_long = 2;
 const BPF_MAP_DELETE_ELEM: libc::c_long = 3;
 const BPF_MAP_GET_NEXT_KEY: libc::c_long = 4;
+const BPF_OBJ_PIN: libc::c_long = 6;
 const BPF_OBJ_GET: libc::c_long = 7;
+const BPF_OBJ_GET_INFO_BY_FD: libc::c_long = 15;
 const BPF_MAP_LOOKUP_AND_DELETE_ELEM: libc::c_long = 21;
 const BPF_MAP_LOOKUP_BATCH: libc::c_long = 24;
 const BPF_MAP_DELETE_BATCH: libc::c_long = 27;
@@ -46,7 +48,15 @@ struct Entry {
     flags: u64,
 }
 
-/// The head of `union bpf_attr` for `BPF_OBJ_GET` (linux/bpf.h).
+/// `union bpf_attr` for `BPF_OBJ_GET_INFO_BY_FD` (linux/bpf.h).
+#[repr(C)]
+struct ObjInfo {
+    bpf_fd: u32,
+    info_len: u32,
+    info: u64,
+}
+
+/// The head of `union bpf_attr` for `BPF_OBJ_PIN` and `BPF_OBJ_GET` (linux/bpf.h).
 #[repr(C)]
 struct ObjGet {
     pathname: u64,
@@ -308,6 +318,42 @@ pub(crate) fn detach_link(path: &Path) -> io::Result<()> {
         link_fd: as_u32(link.as_fd()),
     };
     bpf(BPF_LINK_DETACH, &attributes).map(drop)
+}
+
+/// Whether the link pinned at `path` is on its hook. `bpftool link detach` leaves the pin.
+pub(crate) fn is_link_attached(path: &Path) -> io::Result<bool> {
+    let link = open_pinned(path)?;
+    // The head of `struct bpf_link_info`. Its fifth word is the interface of a tcx or XDP link, or
+    // the lower half of a cgroup's ID.
+    let mut info = [0_u32; 6];
+    let mut attributes = ObjInfo {
+        bpf_fd: as_u32(link.as_fd()),
+        info_len: 24,
+        info: info.as_mut_ptr() as u64,
+    };
+    #[expect(unsafe_code, reason = "aya shows no link's target")]
+    // SAFETY: the kernel writes at most `info_len` bytes to `info`, and their number to `attributes`.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_bpf,
+            BPF_OBJ_GET_INFO_BY_FD,
+            &raw mut attributes,
+            size_of::<ObjInfo>(),
+        )
+    };
+    nix::errno::Errno::result(result)?;
+    Ok(info[4] != 0)
+}
+
+/// Pins a map or a program at `path`.
+pub(crate) fn pin(object: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
+    let path = CString::new(path.as_os_str().as_bytes())?;
+    let attributes = ObjGet {
+        pathname: path.as_ptr() as u64,
+        bpf_fd: as_u32(object),
+        file_flags: 0,
+    };
+    bpf(BPF_OBJ_PIN, &attributes).map(drop)
 }
 
 /// Opens the object pinned at `path`.

@@ -5,6 +5,7 @@ pub(crate) mod ethtool;
 pub(crate) mod feature_probe;
 pub(crate) mod fib_lookup;
 mod kernel_version;
+pub(crate) mod link_state;
 pub(crate) mod lro;
 pub(crate) mod neighbours;
 pub(crate) mod offloads;

@@ -160,6 +160,24 @@ impl Links {
         self.directory.join(hook.pin()).exists()
     }
 
+    /// Whether a hook has lost its link. A clsact filter has none, and counts as intact.
+    pub(crate) fn is_detached(&self, hook: Hook) -> bool {
+        self.tcx && self.is_pin_detached(&hook.pin())
+    }
+
+    /// The same for the link with this pin, such as that of a cgroup program.
+    pub(crate) fn is_pin_detached(&self, name: &str) -> bool {
+        match syscall::is_link_attached(&self.directory.join(name)) {
+            Ok(is_attached) => !is_attached,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+
+    /// Makes the directory of the pins again, if it was removed.
+    pub(crate) fn restore_directory(&self) -> Result<(), DataPathError> {
+        bpffs::create(&self.directory)
+    }
+
     /// Whether an agent has attached to a task's interface before. A filter has no pin, so there the
     /// qdisc decides. This call adds it, and the caller must attach if it was missing.
     pub(crate) fn was_attached(&self, hook: Hook) -> bool {

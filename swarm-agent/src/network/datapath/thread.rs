@@ -93,6 +93,8 @@ struct Plane {
     is_sweep_due: bool,
     /// Why the maps lack bans.
     ban_failure: Option<String>,
+    /// Why pins or links are missing.
+    repair_failure: Option<String>,
     domains: Arc<Domains>,
     /// Whether the grants follow the rules in `domains`.
     has_grants: bool,
@@ -119,6 +121,7 @@ impl Plane {
             crowded: Vec::new(),
             is_sweep_due: false,
             ban_failure: None,
+            repair_failure: None,
             domains: Arc::clone(domains),
             has_grants: false,
             outputs: outputs.clone(),
@@ -225,6 +228,7 @@ impl Plane {
                 }
                 self.keep_bans(); // and the warnings
             }
+            MaintenanceJob::Repair => self.repair(),
             MaintenanceJob::ReportEjections => self.report_ejections(),
             MaintenanceJob::SampleTraffic => self.sample_traffic(),
             MaintenanceJob::Verify => match self.compare() {
@@ -233,6 +237,26 @@ impl Plane {
                 Err(error) => warn!(%error, "cannot verify the data path's maps"),
             },
         }
+    }
+
+    /// A failure becomes a warning, and the next check tries again.
+    fn repair(&mut self) {
+        let veths = self
+            .interfaces
+            .values()
+            .flat_map(|attached| &attached.veths);
+        let repaired = self
+            .datapath
+            .repair(&veths.map(|veth| veth.ifindex).collect());
+        for repair in repaired.iter().flatten() {
+            warn!("the data path was changed by another process, repaired: {repair}");
+        }
+
+        self.repaired += repaired.as_ref().map_or(0, Vec::len);
+        self.repair_failure = repaired.err().map(|error| {
+            format!("its eBPF programs or their pins were removed, and are not restored: {error}")
+        });
+        self.warn();
     }
 
     /// Before the first assignments the parties have no names, so the counts stay in the maps.
@@ -415,6 +439,7 @@ impl Plane {
         let crowded = self.crowded.iter();
         let refusals = self.datapath.warnings().chain(&self.ban_failure).cloned();
         let mut warnings: Vec<String> = refusals.collect();
+        warnings.extend(self.repair_failure.clone());
         let bypassed = self.facts.network.rules.bypassed().into_iter();
         warnings.extend(bypassed.map(|(found, advice)| format!("{found}: {advice}")));
         warnings.extend(self.facts.network.firewall.warning());
@@ -458,6 +483,7 @@ impl Plane {
     }
 
     fn verify(&mut self) -> Result<(VerifyReport, usize), DataPlaneError> {
+        self.repair();
         Ok((self.compare()?, self.repaired))
     }
 

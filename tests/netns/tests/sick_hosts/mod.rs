@@ -3,6 +3,7 @@
 
 mod clocks;
 mod clones;
+mod data_path;
 mod hangs;
 mod health;
 mod managers;

@@ -5,6 +5,8 @@
 //! first. The old programs and maps stay in use until the first plan is complete in the new maps.
 //! Both use the same flow table, unless its flows migrate to a new one.
 
+mod repair;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -18,7 +20,7 @@ use swarm_agent_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delay
 use swarm_model::{bans::BanPlan, types::Condition};
 
 use crate::{
-    bpf::{bpffs, syscall},
+    bpf::{bpffs, pins::Pins, syscall},
     conntrack::{
         conditions, half_open,
         keepalive::{self, Keepalive},
@@ -97,6 +99,8 @@ pub struct DataPath {
     config: DataPathConfig,
     programs: Programs,
     links: Links,
+    /// Empty until the links carry this agent's programs.
+    pins: Pins,
     maps: KernelMaps,
     bans: BanMaps,
     reconciler: Reconciler,
@@ -145,6 +149,7 @@ impl DataPath {
             config,
             programs,
             links,
+            pins: Pins::default(),
             maps,
             reconciler: Reconciler::default(),
             active: false,
@@ -534,7 +539,9 @@ impl DataPath {
         }
         self.active = true;
         let former = bpffs::former_layouts(bpffs)?;
-        former.iter().try_for_each(|it| bpffs::remove_pins(it))
+        former.iter().try_for_each(|it| bpffs::remove_pins(it))?;
+        self.pins = Pins::open(bpffs)?;
+        Ok(())
     }
 
     /// The interfaces of [`Hook::Task`]. Filters have no pins, so the plan's interfaces count too.

@@ -1,0 +1,39 @@
+//! Pins, links and interfaces that another process has removed or changed.
+
+use std::fs;
+
+use swarm_tests_netns::{Swarm, until_page};
+
+use super::Site;
+
+#[test]
+fn removed_pins_and_an_interface_that_was_set_down_are_repaired() {
+    let site = Site::on(Swarm::up(2).unwrap());
+    let (swarm, host) = (&site.swarm, site.swarm.lab.host(2));
+    let only = swarm.start("only", 2, "--publish=8090:80").unwrap();
+    let is_served = || {
+        for through in swarm.lab.hosts() {
+            until_page(&swarm.lab.client(), (through.ip(), 8090)).unwrap();
+        }
+    };
+    is_served();
+
+    for entry in fs::read_dir(host.bpffs()).unwrap().flatten() {
+        if entry.path().is_dir() {
+            fs::remove_dir_all(entry.path()).unwrap();
+        }
+    }
+    swarm.run("verify").unwrap();
+    is_served();
+    swarm.start("later", 2, "--publish=8091:80").unwrap();
+    until_page(&swarm.lab.client(), (host.ip(), 8091)).unwrap();
+
+    let peer = only.exec(&["cat", "/sys/class/net/eth0/iflink"]).unwrap();
+    let links = host.exec("ip", &["-o", "link"]).unwrap();
+    let prefix = format!("{}: ", peer.trim());
+    let line = links.lines().find_map(|line| line.strip_prefix(&prefix));
+    let (veth, _) = line.unwrap().split_once('@').unwrap();
+    host.exec("ip", &["link", "set", veth, "down"]).unwrap();
+    is_served();
+    site.until_healed();
+}
