@@ -18,6 +18,7 @@ pub mod netlink;
 pub mod netns;
 pub mod probe_bursts;
 pub mod probe_namespace;
+mod probe_pings;
 pub mod sandbox;
 pub mod sysctl;
 pub mod vxlan;

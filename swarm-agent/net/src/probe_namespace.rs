@@ -11,7 +11,7 @@ use crate::netlink::addr::InterfaceAddress;
 use crate::netlink::link::{Link, Mac, VethPair};
 use crate::netlink::{Netlink, failed};
 use crate::netns::Netns;
-use crate::sysctl;
+use crate::{probe_pings, sysctl};
 
 /// One veth of the namespace.
 #[derive(Debug, Clone, Copy)]
@@ -116,6 +116,17 @@ impl ProbeNamespace {
                 action: "open a socket for bursts",
                 source,
             })
+    }
+
+    /// Whether an address replies to pings from the namespace.
+    pub async fn ping(&self, to: Ipv4Addr) -> Result<bool, NetError> {
+        let failed = |source| NetError::System {
+            action: "send pings",
+            source,
+        };
+        let socket = self.namespace.run_in_async(probe_pings::socket).await?;
+        let replies = probe_pings::replies(socket.map_err(failed)?, to).await;
+        replies.map_err(failed)
     }
 
     /// Removes the veths now. After a drop the kernel does that in the background.

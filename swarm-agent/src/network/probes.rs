@@ -56,6 +56,23 @@ impl Probes {
         join_all(bursts).await.into_iter().flatten().collect()
     }
 
+    /// The partners that reply to a ping on the overlay, among those that are not `absent`.
+    pub(crate) async fn ping(&self, absent: Vec<u16>) -> Vec<u16> {
+        let partners = self.fixture.request.partners.iter();
+        let numbers = partners.map(|partner| partner.number);
+        let ping = |number| async move {
+            let replies = self.namespace.ping(Role::Overlay.address(number)).await;
+            let replies =
+                replies.inspect_err(|error| warn!(%error, "cannot test checksum offloads"));
+            replies.unwrap_or(false).then_some(number)
+        };
+        let pings: Vec<_> = numbers
+            .filter(|number| !absent.contains(number))
+            .map(ping)
+            .collect();
+        join_all(pings).await.into_iter().flatten().collect()
+    }
+
     async fn lost_burst(&self, partner: u16) -> Option<LostBurst> {
         let (request, mut exchanges) = (&self.fixture.request, Vec::new());
         let server = (Role::Frontend.address(partner), request.mesh_port?).into();

@@ -87,6 +87,8 @@ pub struct ProbeLink {
     pub rtt: Option<Duration>,
     /// The share of probes that did not return, once the path had passed.
     pub loss_percent: u16,
+    /// Whether the partner has replied to a ping on the overlay. Linux offloads no checksum of ICMP.
+    pub has_pinged: bool,
 }
 
 /// The outcome of a network test. Nodes are named by their host names.

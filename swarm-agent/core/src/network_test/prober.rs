@@ -197,6 +197,15 @@ impl Prober {
         (self.links).retain(|(partner, _), _| !absent.contains(partner));
     }
 
+    /// Takes the numbers of the partners that have replied to a ping on the overlay.
+    pub fn note_pings(&mut self, partners: &[u16]) {
+        for partner in partners {
+            if let Some(link) = self.links.get_mut(&(*partner, ProbePath::Overlay)) {
+                link.seen.has_pinged = true;
+            }
+        }
+    }
+
     /// The requests of the next round. `tunnels` has the nodes to which this one can encrypt.
     pub fn round(&mut self, now: Duration, tunnels: &BTreeSet<NodeId>) -> Vec<Datagram> {
         let mut requests = Vec::new();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
+use futures::future::{Fuse, FusedFuture as _, FutureExt as _, join};
 use swarm_abi::{maps::DropCount, verdict::DropReason};
 use swarm_agent_core::network_test::{Fixture, Prober, ROUND};
 use swarm_agent_datapath::DataPath;
@@ -104,14 +104,18 @@ impl Tester {
                 step = input.recv() => match step {
                     Some(CallInput::StartProbes { absent }) => {
                         prober.skip(&absent);
-                        bursts.set(probes.send_bursts(absent).fuse());
+                        bursts.set(join(probes.send_bursts(absent.clone()), probes.ping(absent)).fuse());
                         is_sending = true;
                         Vec::new()
                     }
                     Some(CallInput::EndProbes) => return Ok((prober.into_links(), lost)),
                     Some(_) | None => bail!("the test was cancelled"),
                 },
-                found = &mut bursts => { lost = found; Vec::new() }
+                (lost_bursts, pinged) = &mut bursts => {
+                    lost = lost_bursts;
+                    prober.note_pings(&pinged);
+                    Vec::new()
+                }
                 _ = rounds.tick(), if is_sending => prober.round(start.elapsed(), &tunnels.borrow()),
                 received = probes.receive(&mut buffer) => {
                     let (at, SocketAddr::V4(source), length) = received? else { continue };

@@ -50,6 +50,7 @@ enum Cause<'a> {
     },
     UnknownSender(IpAddr),
     PortBlocked,
+    ChecksumOffload,
     /// With the longest packet that passes the underlay.
     MtuBlackHole(usize),
     NoTunnel,
@@ -170,14 +171,19 @@ impl<'a> Evidence<'a> {
             let own = (Cause::MtuBlackHole(mtu), direction);
             return Some(of_overlay.filter(|_| is_narrow).unwrap_or(own));
         }
-        if let Some(cause) = self.wrong_address(to).or_else(|| self.wrong_address(from)) {
-            return Some((cause, there));
-        }
         let (receiver, direction) = if arrived > 0 {
             (from, back)
         } else {
             (to, there)
         };
+        let has_pinged = (from.link(to, ProbePath::Overlay)).is_some_and(|link| link.has_pinged);
+        if has_pinged && link.path == ProbePath::Overlay {
+            return Some((Cause::ChecksumOffload, direction));
+        }
+        let wrong_address = self.wrong_address(to).or_else(|| self.wrong_address(from));
+        if let Some(cause) = wrong_address.filter(|_| !has_pinged) {
+            return Some((cause, there));
+        }
         let pair = there.min(back);
         let has_tunnel = (from.link(to, ProbePath::Encrypted)).is_some_and(|link| link.has_sent);
         Some(match link.path {
@@ -201,6 +207,7 @@ impl<'a> Evidence<'a> {
     ) -> Option<String> {
         let settings = [
             (Cause::MeshFailed, "tx off"),
+            (Cause::ChecksumOffload, "tx-checksum-ip-generic off"),
             (
                 Cause::Offload,
                 "tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off",
@@ -249,6 +256,7 @@ impl Cause<'_> {
             Self::WrongAddress { .. } => "wrong-address",
             Self::UnknownSender(_) => "unknown-sender",
             Self::PortBlocked => "port-blocked",
+            Self::ChecksumOffload => "checksum-offload",
             Self::MtuBlackHole(_) => "mtu-black-hole",
             Self::NoTunnel => "no-tunnel",
             Self::WireGuardBlocked => "wireguard-blocked",
@@ -276,11 +284,7 @@ impl Cause<'_> {
                 } else {
                     name_ports(&[port])
                 };
-                format!(
-                    "{node} advertises the data path address {advertised}, which does not work, and \
-                     connects from {seen}. Join it again with the right --advertise-addr or \
-                     --data-path-addr, or let {ports} through to {advertised}."
-                )
+                wrong_address_message(node, [advertised, seen], &ports)
             }
             Self::UnknownSender(source) => format!(
                 "VXLAN {ways} is dropped on arrival, as from the unknown node {source}. It must \
@@ -290,6 +294,11 @@ impl Cause<'_> {
             Self::PortBlocked => format!(
                 "UDP port {port} (VXLAN) is blocked {ways}. Open it in the firewalls and security \
                  groups between the nodes."
+            ),
+            Self::ChecksumOffload => format!(
+                "UDP and TCP on the overlay are lost {ways}, although ping passes. The sender's NIC \
+                 probably breaks offloaded checksums inside VXLAN, as VMware's vmxnet3 does unless \
+                 the swarm has another --data-path-port."
             ),
             Self::MtuBlackHole(mtu) => format!(
                 "MTU black hole {ways}: packets longer than {mtu} bytes are lost without an ICMP \
@@ -318,6 +327,14 @@ impl Cause<'_> {
             ),
         }
     }
+}
+
+fn wrong_address_message(node: &str, [advertised, seen]: [IpAddr; 2], ports: &str) -> String {
+    format!(
+        "{node} advertises the data path address {advertised}, which does not work, and connects \
+         from {seen}. Join it again with the right --advertise-addr or --data-path-addr, or let \
+         {ports} through to {advertised}."
+    )
 }
 
 fn list(directions: &BTreeSet<Direction<'_>>, text: impl Fn(&Direction<'_>) -> String) -> String {

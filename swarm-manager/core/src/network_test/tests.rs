@@ -131,6 +131,27 @@ fn a_path_that_loses_some_probes_fails_with_its_loss() {
 }
 
 #[test]
+fn lost_probes_beside_a_ping_that_passes_are_blamed_on_the_checksum_offload_of_their_sender() {
+    let test = of_swarm(&cluster(&["a", "b"]));
+    let wire: Wire = |from, _, path, _| from == "a" || path == ProbePath::Encrypted;
+    let mut outcomes = probe(&test, true, wire);
+    for seen in outcomes.iter_mut().flatten() {
+        seen.interface = "ens192".into();
+        for link in &mut seen.links {
+            link.has_pinged = link.path == ProbePath::Overlay;
+        }
+    }
+
+    let report = report(&test, &outcomes);
+    assert_eq!(
+        problems(&report),
+        ["checksum-offload: UDP and TCP on the overlay are lost from b to a, although ping passes"]
+    );
+    let advice = "Try `ethtool -K ens192 tx-checksum-ip-generic off` on b.";
+    assert!(report.problems[0].message.ends_with(advice), "{report:?}");
+}
+
+#[test]
 fn lost_bursts_are_blamed_on_the_nic_of_their_sender() {
     for (is_reply, direction) in [(false, "from a to b"), (true, "from b to a")] {
         let test = of_swarm(&cluster(&["a", "b"]));

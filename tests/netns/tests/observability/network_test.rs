@@ -146,6 +146,18 @@ fn a_network_test_names_a_blocked_port_blocked_wireguard_and_an_mtu_black_hole()
     check_problems(&finish(start(swarm.manager()), 1), &expected, 4 + 6 + 2);
 }
 
+/// The switch drops what has an offloaded checksum: the inner protocol is byte 39 of VXLAN's datagram.
+#[test]
+fn a_network_test_tells_a_broken_checksum_offload_from_a_firewall() {
+    let swarm = Swarm::up(2).unwrap();
+    let offloaded = format!("{VXLAN} @th,312,8 {{ 6, 17 }}");
+    swarm.lab.drop_matching(2, 1, &offloaded).unwrap();
+
+    let report = finish(start(swarm.manager()), 1);
+    let expected = "UDP and TCP on the overlay are lost from host2 to host1, although ping passes";
+    check_problems(&report, &[expected], 4);
+}
+
 /// A veth passes a GSO packet whole, so the switch can drop what a NIC would have to segment.
 #[test]
 fn a_network_test_names_a_nic_that_cannot_segment_vxlan_and_its_advice_helps() {
