@@ -84,6 +84,8 @@ pub struct Interface {
     pub mtu: u32,
     /// Whether the NIC joins received segments by itself (LRO).
     pub large_receive_offload: bool,
+    /// Whether its receive-side scaling (RSS) hashes only the addresses of UDP.
+    pub ignores_udp_ports: bool,
     /// Whether its driver is known to forward faster with XDP.
     pub gains_by_xdp: bool,
 }
@@ -123,7 +125,7 @@ pub struct Host {
 /// The findings, in the order of the table.
 pub fn findings(host: &Host) -> Vec<Finding> {
     type Check = fn(&Host) -> Outcome;
-    const CHECKS: [(&str, Check); 12] = [
+    const CHECKS: [(&str, Check); 13] = [
         ("kernel", kernel),
         ("BTF", btf),
         ("cgroups", cgroups),
@@ -131,6 +133,7 @@ pub fn findings(host: &Host) -> Vec<Finding> {
         ("ports", ports),
         ("MTU", mtu),
         ("LRO", large_receive_offload),
+        ("RSS", receive_side_scaling),
         ("subnets", subnets),
         ("host rules", host_rules),
         ("clock", clock),
@@ -272,6 +275,19 @@ fn large_receive_offload(host: &Host) -> Outcome {
     outcome(Verdict::Ok, format!("on for {names}"), advice)
 }
 
+/// The agent does not change the hash itself, because the fragments of a datagram are then reordered.
+fn receive_side_scaling(host: &Host) -> Outcome {
+    let Some(nic) = host.underlay.as_ref().filter(|nic| nic.ignores_udp_ports) else {
+        return ok("no NIC to the other nodes is known to ignore UDP ports");
+    };
+    let name = &nic.name;
+    outcome(
+        Verdict::Ok,
+        format!("{name} puts all traffic of a node on one CPU"),
+        format!("run `ethtool -N {name} rx-flow-hash udp4 sdfn` to spread it by UDP ports"),
+    )
+}
+
 fn subnets(host: &Host) -> Outcome {
     let routes = host.routes.iter();
     let overlaps = routes.filter_map(|(route, interface)| {
@@ -371,7 +387,7 @@ mod tests {
     fn each_fault_is_one_finding_that_says_what_to_do() {
         type Case = (fn(&mut Host), &'static str, Verdict, &'static str);
         #[rustfmt::skip]
-        let cases: [Case; 17] = [
+        let cases: [Case; 18] = [
             (|h| h.kernel = Kernel::Refused { reason: "5.10".into(), advice: "6.1" }, "kernel", Failure, "6.1"),
             (|h| h.kernel = Kernel::Untested("5.14".into()), "kernel", Warning, "network test"),
             (|h| h.btf = false, "BTF", Failure, "CONFIG_DEBUG_INFO_BTF"),
@@ -384,6 +400,7 @@ mod tests {
             (|h| h.underlay = None, "MTU", Warning, "--advertise-addr"),
             (|h| h.underlay.as_mut().unwrap().mtu = 600, "MTU", Failure, "682"),
             (|h| h.interfaces[0].large_receive_offload = true, "LRO", Ok, "turns it off"),
+            (|h| h.underlay.as_mut().unwrap().ignores_udp_ports = true, "RSS", Ok, "ethtool -N eth0 rx-flow-hash"),
             (|h| h.routes[1].0 = "10.1.0.0/16".parse().unwrap(), "subnets", Warning, "addr-pool"),
             (|h| h.rules.cannot_forward_ipv6 = true, "host rules", Warning, "forwarding=1"),
             (|h| h.clock_synchronised = false, "clock", Warning, "chrony"),

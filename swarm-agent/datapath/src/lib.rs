@@ -40,6 +40,7 @@ pub use swarm_agent_core::datapath::DesiredMaps;
 pub use bpf::bpffs::check_pins;
 pub use datapath::{DataPath, DataPathConfig};
 pub use error::{DataPathError, StoreError};
+pub use host::ethtool::ignores_udp_ports;
 pub use host::feature_probe::{Probe, probe};
 pub use host::fib_lookup::enable_fib_lookup;
 pub use host::lro::{has_large_receive_offload, restore_large_receive_offload};

@@ -23,6 +23,21 @@ pub(crate) fn driver_of(interface: &str) -> io::Result<String> {
     Ok(String::from_utf8_lossy(name).into_owned())
 }
 
+/// Whether a NIC spreads UDP over its queues by the addresses alone (RSS). All VXLAN of one peer then
+/// lands on one CPU.
+pub fn ignores_udp_ports(interface: &str) -> bool {
+    /// `ETHTOOL_GRXFH`, `UDP_V4_FLOW` and `RXH_L4_B_0_1` (linux/ethtool.h).
+    const GET_HASHED_FIELDS: u32 = 0x29;
+    const UDP_V4: u32 = 2;
+    const SOURCE_PORT: u64 = 1 << 6;
+    /// The size of `struct ethtool_rxnfc`. The fields follow the command and the flow's type.
+    const BYTES: usize = 192;
+
+    let reply = call::<BYTES>(interface, &[GET_HASHED_FIELDS, UDP_V4]);
+    let fields = reply.map_or(0, |reply| u64::from_ne_bytes(reply.as_chunks().0[1]));
+    fields != 0 && fields & SOURCE_PORT == 0
+}
+
 /// Sends a command of ethtool to an interface's driver. `BYTES` must be the size of the command's
 /// struct.
 pub(super) fn query<const BYTES: usize>(interface: &str, command: u32) -> io::Result<[u8; BYTES]> {

@@ -18,7 +18,9 @@ use swarm_agent_core::host_check::{
     Finding, Host, Interface, Kernel, Verdict, findings, of_firewall,
 };
 use swarm_agent_core::host_firewall::Firewall;
-use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, try_programs, xdp_nics};
+use swarm_agent_datapath::{
+    IngressHook, has_large_receive_offload, ignores_udp_ports, probe, try_programs, xdp_nics,
+};
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_model::{
     assignments::Assignment,
@@ -154,6 +156,7 @@ fn interface(link: &Link) -> Interface {
         name: link.name.clone(),
         mtu: link.mtu,
         large_receive_offload: has_large_receive_offload(&link.name),
+        ignores_udp_ports: ignores_udp_ports(&link.name),
         gains_by_xdp: xdp_nics(IngressHook::Auto)
             .iter()
             .any(|it| it.0 == link.name),
