@@ -8,7 +8,8 @@ use swarm_api::system::facts::{Membership, MembershipState};
 use swarm_model::{
     error::{Code, ControlError},
     id::NodeId,
-    requests::{Findings, ManagerFinding},
+    requests::{Findings, ManagerFinding, Problem, ProblemKind},
+    types::ConditionKind,
 };
 use swarm_proto::client::{AgentsClient, CaClient, Phase};
 use tokio::time::{sleep, timeout};
@@ -82,7 +83,23 @@ pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> 
         }
     }
     let found = without_leader(managers.into_iter().map(|it| it.1).collect());
-    Ok(with_clocks(member, found).await)
+    let mut found = with_clocks(member, found).await;
+    found.problems.extend(address_conflict(member));
+    Ok(found)
+}
+
+/// A node whose address another machine has taken cannot report that to the leader.
+fn address_conflict(member: &Member) -> Option<Problem> {
+    let (parts, kind) = (member.parts(), ConditionKind::AddressConflict);
+    let warnings = parts.network.plane().warnings().borrow().clone();
+    let conflict = warnings.into_iter().find(|warning| warning.kind == kind)?;
+    let subject = ["node", "", &parts.facts.engine.hostname];
+    let problem = Problem::new(ProblemKind::NodeWarning, subject, "its address is taken");
+    Some(
+        problem
+            .because(conflict.text)
+            .then("ip neigh   # on another host of its subnet"),
+    )
 }
 
 /// Names a clock or this node's certificate instead, if that is why managers do not reply.

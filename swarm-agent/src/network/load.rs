@@ -18,8 +18,8 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::{
-    Network, NetworkError, big_tcp, decap::Decapsulator, host_endpoint::HostEndpoint, nics,
-    vxlan_device,
+    Network, NetworkError, address_conflicts, big_tcp, decap::Decapsulator,
+    host_endpoint::HostEndpoint, nics, vxlan_device,
 };
 use crate::{
     host::{interfaces, rules},
@@ -99,6 +99,10 @@ impl Network {
         let advertised = node.map_or(own, |node| node.advertise_addr.ip());
         let nics = nics::follow(netlink.clone(), plane.clone(), own, advertised);
         watchers.spawn(swarm_loops::supervised("nics", nics));
+        if node.is_some() && own.is_ipv4() {
+            let conflicts = address_conflicts::follow(netlink.clone(), plane.clone(), own);
+            watchers.spawn(swarm_loops::supervised("address-conflicts", conflicts));
+        }
         let (announcer, bpffs) = (self.announcer.clone(), self.options.bpffs.clone());
         let announcements = announcer.follow(bpffs, sandboxes.clone(), plane.clone());
         watchers.spawn(swarm_loops::supervised("announcements", announcements));

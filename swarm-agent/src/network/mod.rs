@@ -14,6 +14,7 @@
 //! VXLAN port are constants of the programs: joining and leaving replace the programs in place, and
 //! keep maps, conntrack entries and namespaces.
 
+mod address_conflicts;
 mod announcements;
 mod bans;
 mod big_tcp;

@@ -102,6 +102,8 @@ enum Request {
     Traffic(oneshot::Sender<Result<Traffic, DataPlaneError>>),
     /// The shared bans have changed. That needs no plan of the other maps.
     Bans(Reply),
+    /// The warning about another machine with the node's address, which needs no plan either.
+    Conflict(Option<Condition>, Reply),
     Unload(Reply),
 }
 
@@ -203,6 +205,14 @@ impl DataPlane {
     /// The peers to which the maps have a tunnel.
     pub(crate) fn tunnels(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.outputs.tunnels.subscribe()
+    }
+
+    /// Sets or ends the warning about another machine with the node's address.
+    pub(crate) async fn set_conflict(
+        &self,
+        conflict: Option<Condition>,
+    ) -> Result<(), DataPlaneError> {
+        self.call(|reply| Request::Conflict(conflict, reply)).await
     }
 
     /// Attaches the interfaces of a network test, and adds its entries to the plan.
@@ -359,6 +369,7 @@ impl DataPlane {
                         Request::Load(_, reply)
                         | Request::Change(_, reply)
                         | Request::Bans(reply)
+                        | Request::Conflict(_, reply)
                         | Request::Unload(reply),
                     ) => respond(reply, results.next().unwrap()),
                     Ok(Request::DelaysDrain(reply)) => respond(reply, Ok(false)),

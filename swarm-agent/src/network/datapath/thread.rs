@@ -63,7 +63,7 @@ pub(super) fn run(
                 known.clear();
                 respond(reply, Ok(()));
             }
-            Request::Bans(reply) => respond(reply, Ok(())),
+            Request::Bans(reply) | Request::Conflict(_, reply) => respond(reply, Ok(())),
             Request::Change(_, reply) => respond(reply, Err(DataPlaneError::Down)),
             Request::Verify(reply) => respond(reply, Err(DataPlaneError::Down)),
             Request::Traffic(reply) => respond(reply, Err(DataPlaneError::Down)),
@@ -95,6 +95,8 @@ struct Plane {
     ban_failure: Option<String>,
     /// Why pins or links are missing.
     repair_failure: Option<String>,
+    /// The warning about another machine with the node's address.
+    conflict: Option<Condition>,
     domains: Arc<Domains>,
     /// Whether the grants follow the rules in `domains`.
     has_grants: bool,
@@ -122,6 +124,7 @@ impl Plane {
             is_sweep_due: false,
             ban_failure: None,
             repair_failure: None,
+            conflict: None,
             domains: Arc::clone(domains),
             has_grants: false,
             outputs: outputs.clone(),
@@ -146,6 +149,7 @@ impl Plane {
         self.datapath.sweep_flows()?;
         self.datapath = DataPath::open(config)?;
         self.facts = facts;
+        self.conflict = None;
         if let Some(assignments) = &self.assignments {
             self.recorder.follow(assignments, &self.facts.node);
         }
@@ -194,6 +198,11 @@ impl Plane {
                         Err(error) => respond(reply, Err(kernel(&error))),
                     },
                     Request::Bans(reply) => respond(reply, self.apply_bans()),
+                    Request::Conflict(conflict, reply) => {
+                        self.conflict = conflict;
+                        self.warn();
+                        respond(reply, Ok(()));
+                    }
                     Request::Verify(reply) => respond(reply, self.verify()),
                     Request::Traffic(reply) => respond(reply, self.traffic()),
                     Request::DelaysDrain(reply) => {
@@ -454,7 +463,7 @@ impl Plane {
         let others = warnings.into_iter().map(Condition::other);
         let conntrack = self.datapath.conntrack_conditions().iter().cloned();
         let of_maps = crowded.chain(conntrack).chain(self.domains.conditions());
-        let warnings: Vec<Condition> = of_maps.chain(others).collect();
+        let warnings: Vec<Condition> = of_maps.chain(others).chain(self.conflict.clone()).collect();
         self.outputs.warnings.send_if_modified(|known| {
             let is_new = *known != warnings;
             if is_new {

@@ -1,6 +1,7 @@
 //! Hosts that half work. Each test is a row of one table: it starts a [`Site`], causes a fault, calls
 //! [`Site::diagnose`] unless that heals by itself, ends the fault, and calls [`Site::until_healed`].
 
+mod addresses;
 mod clocks;
 mod clones;
 mod data_path;

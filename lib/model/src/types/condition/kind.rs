@@ -108,6 +108,8 @@ kinds! {
         /// The task waits for an earlier one on the node in `subject`, which may still write to
         /// their shared storage.
         WriterMayRun,
+        /// Another machine claims the node's address.
+        AddressConflict,
         /// An eBPF map of the node is nearly full.
         MapFull,
         /// The node's flow table is nearly full.
