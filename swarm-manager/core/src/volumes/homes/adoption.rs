@@ -116,8 +116,11 @@ pub(super) fn kept_apart(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) ->
     let fits = |service: &Service, node| meets_constraints(&service.serving_spec().task, node);
     let owners = volume.other_copy(chosen).into_iter();
     let owners = owners.flat_map(|copy| &copy.services);
+    // A task that is yet to start there has no recorded copy.
+    let starting = live_tasks(draft, chosen, &volume.name);
     let owners: Vec<&Service> = owners
         .filter_map(|name| draft.service_by_name(name))
+        .chain(starting.filter_map(|task| draft.service(&task.service)))
         .filter(|owner| draft.node(chosen).is_some_and(|node| fits(owner, node)))
         .collect();
 

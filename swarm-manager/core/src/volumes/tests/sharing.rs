@@ -181,6 +181,26 @@ fn services_that_constraints_keep_apart_both_run_whichever_copy_is_adopted() {
 }
 
 #[test]
+fn services_that_constraints_keep_apart_both_run_after_two_adoptions_in_a_row() {
+    let mut world = World::new();
+    let app = world.create(on("n2", sidecar("app")));
+    let worker = world.create(on("n3", sidecar("worker")));
+    world.wait(10);
+
+    // The worker's next task has not started when its copy is chosen.
+    world.cluster.conduct = |task, _| task.status.state;
+    world.adopt("n2", false).unwrap();
+    world.adopt("n3", false).unwrap();
+    world.cluster.conduct = healthy;
+    world.wait(10);
+    assert_eq!(world.volume().hostname, "n3");
+    assert_eq!(
+        [world.places(&app), world.places(&worker)],
+        [["n2"], ["n3"]]
+    );
+}
+
+#[test]
 fn services_that_constraints_keep_apart_both_run_when_a_restore_has_forgotten_the_adoption() {
     let mut world = World::new();
     let app = world.create(on("n2", sidecar("app")));
