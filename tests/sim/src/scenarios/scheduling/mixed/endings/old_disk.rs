@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::select;
 use swarm_model::volumes::mounted;
 
 use super::super::{
@@ -29,9 +30,17 @@ const RESTART_TIME: Duration = Duration::from_secs(8);
 pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     let env = &cluster.env;
     let service = DATABASES[env.index(DATABASES.len())].name(cluster);
-    let mut containers = cluster.containers().into_iter();
-    let task = containers.find(|task| task.service_annotations.name == service);
-    let task = task.ok_or("the database does not run")?;
+    let running = || {
+        let mut containers = cluster.containers().into_iter();
+        let task = containers.find(|task| task.service_annotations.name == service);
+        task.ok_or_else(|| format!("{service} does not run"))
+    };
+    // The last update may be between its two tasks.
+    poll(cluster, "before a boot from an old image", || {
+        running().map(drop)
+    })
+    .await?;
+    let task = running()?;
     let host = cluster.host_of(&task.node).ok_or("no host")?;
 
     let names: Vec<String> = mounted(&task).into_iter().map(|mount| mount.name).collect();
@@ -83,5 +92,9 @@ async fn end_wait(cluster: &Arc<Cluster>, names: &[String]) -> Result<(), String
         remedies::end_wait(cluster, name).await?;
     }
     count(cluster, "boots from an old image");
-    recovered(cluster).await
+
+    // The advised copies of one task's volumes may be on two nodes.
+    let (recovery, choices) = (recovered(cluster), remedies::choose_copies(cluster));
+    let ended = select(Box::pin(recovery), Box::pin(choices)).await;
+    ended.factor_first().0
 }
