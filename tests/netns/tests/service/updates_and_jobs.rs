@@ -118,7 +118,9 @@ fn a_job_runs_to_its_end_and_again_with_every_update() {
     assert_eq!(replicas(host, "count"), complete);
     let second = host.swarm(&tasks).unwrap();
     let id = first.split(' ').next().unwrap();
-    assert!(!second.contains(id), "the tasks of the first run are gone");
+    assert!(second.contains(id), "the tasks of the first run stay");
+    let logs = host.swarm(&["service", "logs", "count"]).unwrap();
+    assert_eq!(logs.matches(" works").count(), 6, "{logs}");
 
     create("each", &["--mode=global-job"]);
     assert_eq!(replicas(host, "each"), "global job 0/0 (2/2 completed)");

@@ -102,7 +102,7 @@ fn a_network_leaves_the_hosts_subnet_alone_and_one_that_takes_it_is_named() {
     );
     let swarm = Swarm::on(lab).unwrap();
     let task = swarm.create_web(1).unwrap().remove(0);
-    task.address("10.0.3.").unwrap();
+    task.address("10.1.0.").unwrap();
     seen_source(&task.netns(), &database).unwrap();
     let problems = || {
         api::get(swarm.manager(), "/swarm.v1/problems")
