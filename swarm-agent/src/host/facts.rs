@@ -132,8 +132,8 @@ impl HostFacts {
     }
 }
 
-/// Why tc forwards the packets for published ports. The data plane replaces this label while a NIC
-/// runs the XDP program.
+/// The label that says why tc forwards the packets for published ports. The data plane replaces it
+/// while a NIC runs the XDP program.
 fn ingress_hook(hook: IngressHook) -> Labels {
     let text = match hook {
         IngressHook::Tc => "tc: drivers are used only with --ingress-hook auto or xdp",

@@ -14,7 +14,7 @@ const MAX_ALIASES: usize = 16;
 /// The most targets of one reply. A MongoDB replica set has up to 50 members.
 const MAX_TARGETS: usize = 64;
 
-/// What a reply has for a name, each with its TTL.
+/// The addresses and targets in a reply, each with its TTL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// The addresses of the name, of its aliases and of its targets.
@@ -62,8 +62,8 @@ pub(super) fn text(name: &Name) -> String {
     text.strip_suffix('.').unwrap_or(&text).to_owned()
 }
 
-/// What a reply has for a name or its aliases. Records for other names count for nothing, and neither
-/// does a malformed reply.
+/// Reads the addresses and targets of a name and its aliases from a reply. Records for other names
+/// count for nothing, and neither does a malformed reply.
 pub fn found(reply: &[u8], name: &Name) -> Found {
     let message = Message::from_vec(reply).ok();
     let message = message.filter(|message| message.metadata.response_code == ResponseCode::NoError);

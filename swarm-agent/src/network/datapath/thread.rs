@@ -93,7 +93,7 @@ struct Plane {
     is_sweep_due: bool,
     /// Why the maps lack bans.
     ban_failure: Option<String>,
-    /// Why pins or links are missing.
+    /// The warning about pins or links that could not be restored.
     repair_failure: Option<String>,
     /// The warning about another machine with the node's address.
     conflict: Option<Condition>,

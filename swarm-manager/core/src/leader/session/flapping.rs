@@ -11,7 +11,7 @@ use swarm_model::{
     types::{Condition, ConditionKind, Node},
 };
 
-/// So many lost sessions within [`WINDOW`] are flapping.
+/// The number of lost sessions within [`WINDOW`] from which a node flaps.
 const LOSSES: usize = 3;
 const WINDOW: Duration = Duration::from_mins(5);
 /// The time without a lost session that ends the condition.
