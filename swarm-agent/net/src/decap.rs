@@ -1,4 +1,5 @@
-//! The network namespace in which the kernel decapsulates coalesced replies of the routing mesh.
+//! The network namespace in which the kernel decapsulates coalesced replies of the routing mesh, and
+//! bursts of datagrams.
 //!
 //! A packet reaches a VXLAN socket only through netfilter, so that socket is in a namespace without
 //! the host's rules, routes and conntrack. Its device is on the host:

@@ -150,8 +150,8 @@ numbered! {
         SynReturned = "packet returned to the balancing node",
         /// Such a packet, sent on to the same backend or to another.
         SynResent = "returned packet sent to a backend",
-        /// A reply that GRO has coalesced, handed to a VXLAN device for decapsulation.
-        PublishedCoalesced = "published: coalesced reply to the vxlan device",
+        /// A coalesced reply or a burst of datagrams, handed to a VXLAN device for decapsulation.
+        PublishedCoalesced = "coalesced reply or UDP burst to the vxlan device",
         /// A task's segment of an outbound connection that has no flow, answered by a reset.
         NoFlowReset = "unknown outbound connection reset",
         /// A first packet for a sleeping service, which the agent is told of.

@@ -211,7 +211,7 @@ pub unsafe fn bpf_skb_change_head(skb: *mut __sk_buff, bytes: u32, _flags: u64) 
     }
 }
 
-/// There are no tunnels here, and no packet comes out of one.
+/// No packet enters a tunnel here.
 pub unsafe fn bpf_skb_set_tunnel_key(
     _skb: *mut __sk_buff,
     _key: *mut bpf_tunnel_key,
@@ -221,14 +221,20 @@ pub unsafe fn bpf_skb_set_tunnel_key(
     EINVAL
 }
 
-/// See [`bpf_skb_set_tunnel_key`].
 pub unsafe fn bpf_skb_get_tunnel_key(
-    _skb: *mut __sk_buff,
-    _key: *mut bpf_tunnel_key,
+    skb: *mut __sk_buff,
+    key: *mut bpf_tunnel_key,
     _size: u32,
     _flags: u64,
 ) -> i64 {
-    EINVAL
+    let Some((vni, sender)) = packet(skb).tunnel else {
+        return EINVAL;
+    };
+    // SAFETY: the program passes its own key.
+    let key = unsafe { &mut *key };
+    key.tunnel_id = vni;
+    key.__bindgen_anon_1.remote_ipv6 = [sender.to_bits(), 0, 0, 0];
+    0
 }
 
 /// No packet was decrypted here.

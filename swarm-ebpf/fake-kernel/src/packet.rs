@@ -1,5 +1,7 @@
 //! A packet's memory, and programs that run on it.
 
+use core::net::Ipv4Addr;
+
 use crate::bindings::__sk_buff;
 use crate::bindings::tcx_action_base::TCX_REDIRECT;
 use crate::kernel::{self, Redirect};
@@ -25,6 +27,8 @@ pub struct Frame {
     pub mark: u32,
     /// Payload bytes per segment if GRO has coalesced it, else 0.
     pub gso_size: u32,
+    /// The VNI and the sender, if a VXLAN device has decapsulated it.
+    pub tunnel: Option<(u32, Ipv4Addr)>,
 }
 
 impl Frame {
@@ -40,6 +44,7 @@ impl Frame {
             has_partial_checksum: false,
             mark: 0,
             gso_size: 0,
+            tunnel: None,
         }
     }
 }
@@ -89,6 +94,7 @@ pub(crate) struct Packet {
     bytes: Vec<u8>,
     linear_len: usize,
     pub(crate) has_partial_checksum: bool,
+    pub(crate) tunnel: Option<(u32, Ipv4Addr)>,
     copies: Vec<Copied>,
 }
 
@@ -115,6 +121,7 @@ impl Packet {
             linear_len: frame.linear_len.max(ETHERNET).min(frame.bytes.len()),
             bytes: frame.bytes,
             has_partial_checksum: frame.has_partial_checksum,
+            tunnel: frame.tunnel,
             copies: Vec::new(),
         };
         packet.settle();

@@ -187,10 +187,11 @@ impl Packet {
         is_decrypted(self)
     }
 
-    /// Whether the node's VXLAN device has decapsulated the packet.
+    /// Whether one of the node's VXLAN devices has decapsulated the packet.
     #[inline(always)]
     pub fn is_from_vxlan_device(self) -> bool {
         self.ifindex() == config::tunnel_ifindex()
+            || self.ifindex() == config::decap_device_ifindex()
     }
 
     /// Reads the outer headers of such a packet.

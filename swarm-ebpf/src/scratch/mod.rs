@@ -74,8 +74,8 @@ pub struct Context {
     pub event: Event,
     /// The 5-tuples before and after the program, while tracing.
     pub traced: [FlowKey; 2],
-    /// The times of the last coalesced replies. They outlast the packet.
-    pub coalesced: [u32; 128],
+    /// The times of the last coalesced packets of TCP and of UDP. They outlast the packet.
+    pub coalesced: [[u32; 128]; 2],
     /// The buckets of the rate limits, which outlast the packet too.
     pub rate_limits: [Bucket; BUCKETS],
 }

@@ -27,7 +27,7 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
         Ok(parse_decapsulated(cx, packet)?)
     } else {
         let parsed = parse_tunnel(cx, packet);
-        is_coalesced = parsed == Ok(INGRESS_RETURN_VNI) && coalesced::applies(cx, packet);
+        is_coalesced = parsed.is_ok_and(|vni| coalesced::applies(cx, packet, vni));
         if parsed.is_ok()
             && !is_coalesced
             && let Some(outcome) = flow_cache::forward(cx, packet, false)
@@ -43,11 +43,10 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
     };
     Search::reset(cx);
     let step = Handoff::read(cx.tunnel.mac).map(|handoff| handoff.step);
-    // Before anything else is said about what an off-path sender sends.
-    policy::check_peer(cx, &cx.tunnel.node)?;
-    policy::check_peer_interface(cx, packet, &cx.tunnel.node)?;
-    let vni = parsed?;
-    policy::check_encryption(cx, packet, vni, &cx.tunnel.node)?;
+    let vni = check_sender(cx, packet, parsed)?;
+    if is_coalesced && coalesced::hand_to_device(cx, packet, vni)? {
+        return Ok(Verdict::PublishedCoalesced);
+    }
     if matches!(step, Some(HandoffStep::Refused | HandoffStep::Listening)) {
         cx.notes.may_be_learned = false;
         shrink(cx, packet)?;
@@ -66,9 +65,6 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
         shrink(cx, packet)?;
         return from_mesh(cx, packet);
     }
-    if is_coalesced && coalesced::hand_to_device(packet)? {
-        return Ok(Verdict::PublishedCoalesced);
-    }
     if vni == INGRESS_RETURN_VNI {
         shrink(cx, packet)?;
         return mesh::from_backend_node(cx, packet);
@@ -83,6 +79,25 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
     to_endpoint(cx, packet, vni)
 }
 
+/// Checks the node that has sent the packet, and the interface of its arrival. Returns the VNI.
+#[inline(always)]
+fn check_sender(
+    cx: &Context,
+    packet: Packet,
+    parsed: Result<u32, DropReason>,
+) -> Result<u32, DropReason> {
+    if coalesced::is_from_device(packet) {
+        return parsed;
+    }
+
+    // Before anything else is said about what an off-path sender sends.
+    policy::check_peer(cx, &cx.tunnel.node)?;
+    policy::check_peer_interface(cx, packet, &cx.tunnel.node)?;
+    let vni = parsed?;
+    policy::check_encryption(cx, packet, vni, &cx.tunnel.node)?;
+    Ok(vni)
+}
+
 /// Parses what follows the outer UDP header, and returns the VNI.
 #[global]
 fn parse_tunnel(cx: &mut Context, packet: Packet) -> Result<u32, DropReason> {
@@ -95,10 +110,14 @@ fn parse_tunnel(cx: &mut Context, packet: Packet) -> Result<u32, DropReason> {
     Ok(vni)
 }
 
-/// The same for a packet that the node's VXLAN device has taken. The device also gets what the
-/// programs have not checked, such as fragments, so only IPsec vouches for the sender.
+/// The same for a packet that a VXLAN device has taken. `swtunnel` also gets what the programs have
+/// not checked, such as fragments, so only IPsec vouches for the sender there.
 #[global]
 fn parse_decapsulated(cx: &mut Context, packet: Packet) -> Result<u32, DropReason> {
+    if coalesced::is_from_device(packet) {
+        coalesced::take_secret(packet)?;
+    }
+
     let key = &mut cx.tunnel_key;
     let is_v6 = config::is_underlay_v6();
     (packet.read_tunnel_key(key, is_v6)).map_err(|_| DropReason::UnknownInterface)?;
@@ -118,9 +137,14 @@ fn parse_decapsulated(cx: &mut Context, packet: Packet) -> Result<u32, DropReaso
     // SAFETY: as above.
     read(local, unsafe { &key.__bindgen_anon_3.local_ipv6 });
     let vni = key.tunnel_id & 0x00ff_ffff;
-    policy::check_decapsulated(cx, packet, &cx.tunnel.node, &cx.tuple.dst)?;
-    ip::parse(packet, &mut cx.parsed)?;
-    (cx.tunnel.mac, cx.parsed.src_mac) = (packet.load(0)?, packet.load(6)?);
+    if coalesced::is_from_device(packet) {
+        ip::parse(packet, &mut cx.parsed)?;
+    } else {
+        policy::check_decapsulated(cx, packet, &cx.tunnel.node, &cx.tuple.dst)?;
+        ip::parse(packet, &mut cx.parsed)?;
+        cx.parsed.src_mac = packet.load(6)?;
+    }
+    cx.tunnel.mac = packet.load(0)?;
     ends::from_underlay(cx, packet.len(), vni);
     Ok(vni)
 }

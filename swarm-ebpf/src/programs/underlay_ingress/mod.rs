@@ -4,8 +4,8 @@
 //! - VXLAN to this node's data path address: from peers only, through an interface that leads to
 //!   them, and from a peer only what an endpoint behind it may have sent; decapsulated and
 //!   delivered, replies translated back to their VIP; forwarded and returned packets of published
-//!   ports by their reserved network; replies that GRO has merged by way of a VXLAN device
-//!   (`coalesced`);
+//!   ports by their reserved network; coalesced replies and bursts of datagrams by way of a VXLAN
+//!   device (`coalesced`);
 //! - to one of this node's addresses: packets for backends on other nodes (`mesh::relay`), replies
 //!   in masqueraded flows, then published ports that no process of the node has;
 //! - ARP and neighbour solicitations for an ingress address that this node holds get a reply;
@@ -58,9 +58,6 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
 
 #[inline(always)]
 fn handle(cx: &mut Context, packet: Packet) -> Outcome {
-    if packet.ifindex() == config::decap_device_ifindex() {
-        return coalesced::from_device(cx, packet);
-    }
     if !packet.is_from_vxlan_device() {
         if is_of_vlan(packet)? {
             return Ok(Verdict::Pass);

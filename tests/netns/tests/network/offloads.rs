@@ -1,9 +1,10 @@
-//! GRO, GSO and BIG TCP: long transfers in frames of 1,500 bytes, and a task's own tunnel in VXLAN.
+//! GRO, GSO and BIG TCP: long transfers in frames of 1,500 bytes, UDP bursts, and a task's
+//! own tunnel in VXLAN.
 
 use std::{
     io::{Read as _, Write as _},
     iter,
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     os::fd::AsRawFd as _,
     thread,
 };
@@ -11,7 +12,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, setsockopt, socket,
-    sockopt::RcvBufForce,
+    sockopt::{RcvBufForce, UdpGsoSegment},
 };
 use swarm_testkit::{
     lab::{Host, Lab, Plan},
@@ -19,7 +20,7 @@ use swarm_testkit::{
     traffic::{Endpoint, bulk, bulk_through, bulk_unchecked},
     wait,
 };
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, until_page};
 
 /// Length of a long transfer.
 const LONG: usize = 100_000_000;
@@ -143,6 +144,51 @@ fn long_responses_of_a_published_port_arrive_complete_over_short_frames() {
             assert!(download(&client, server) == content, "{}", host.name());
         }
     });
+}
+
+/// Sends ten datagrams in one call, as QUIC stacks do, and a single one behind them. Returns the
+/// source that the receiver sees.
+fn burst(from: &UdpSocket, to: SocketAddr, receiver: &UdpSocket) -> anyhow::Result<SocketAddr> {
+    const SEGMENT: u16 = 1200;
+    let datagrams: Vec<_> = (0..=10).map(|number| [number; SEGMENT as usize]).collect();
+    setsockopt(from, UdpGsoSegment, &SEGMENT.into())?;
+    from.send_to(datagrams[..10].as_flattened(), to)?;
+    from.send_to(&datagrams[10], to)?;
+
+    receiver.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
+    let (mut buffer, mut source) = (vec![0; 20_000], to);
+    for (number, expected) in datagrams.iter().enumerate() {
+        let (len, sender) =
+            (receiver.recv_from(&mut buffer)).context(format!("{number} to {to}"))?;
+        ensure!(buffer[..len] == *expected, "{number} to {to}: {len} bytes");
+        source = sender;
+    }
+    Ok(source)
+}
+
+#[test]
+fn udp_bursts_cross_veths_to_a_task_a_vip_and_a_published_port() -> anyhow::Result<()> {
+    let swarm = Swarm::up(2)?;
+    swarm.run("network create --driver=overlay app")?;
+    let flags = "--network=app --publish=443:443/udp --health-cmd=true --health-interval=1s";
+    let far = swarm.start("far", 2, flags)?;
+    let near = swarm.start("near", 1, "--network=app")?;
+    let address = far.on_app()?.address;
+    let vip = near.resolve("far")?[0];
+    until_page(&near.netns(), (vip, 80))?;
+
+    let bind = |netns: &Netns, port| netns.run(|| Ok(UdpSocket::bind(("0.0.0.0", port))?));
+    let server = bind(&far.netns(), 443)?;
+    for (place, to) in [
+        (near.netns(), address),
+        (near.netns(), vip),
+        (swarm.lab.client(), swarm.lab.host(1).ip()),
+    ] {
+        let client = bind(&place, 0)?;
+        let source = burst(&client, (to, 443).into(), &server)?;
+        assert_eq!(burst(&server, source, &client)?, (to, 443).into());
+    }
+    Ok(())
 }
 
 /// Everything that a server sends until it ends the connection.
