@@ -1,7 +1,11 @@
 //! Reports the use of the services that may sleep, and the clients that wait for them.
 //! [`SleepWatch`] decides.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use swarm_agent_core::{
     datapath::Owner,
@@ -84,43 +88,52 @@ async fn look(
     watch: &mut SleepWatch,
     now: Duration,
 ) -> Vec<Activity> {
-    let mut busy = Vec::new();
+    let mut looks = Vec::new();
     for id in watch.due(now) {
-        let found = is_busy(host, inputs, &id).await;
-        let found = found.inspect_err(
+        let ports = idle_ports(host, inputs, &id).await;
+        let ports = ports.inspect_err(
             |error| warn!(%error, service = %id, "cannot list the sockets; the service stays awake"),
         );
-        busy.push((id, found.unwrap_or(true)));
+        looks.push((id, ports.ok().flatten()));
     }
-    if busy.is_empty() {
+    if looks.is_empty() {
         return Vec::new();
     }
     // After the sockets, so that a connection that has ended meanwhile is counted.
     let traffic = host.network.plane().traffic().await.ok();
-    let report = |(id, is_busy): (ServiceId, bool)| {
+    let report = |(id, ports): (ServiceId, Option<BTreeSet<u16>>)| {
         let found = Use {
             last_traffic: traffic.as_ref().and_then(|it| it.last_uses.of(&id)),
-            is_busy: is_busy || traffic.is_none(),
+            is_busy: ports.is_none() || traffic.is_none(),
+            ports: ports.unwrap_or_default(),
         };
         watch.report(&id, found, now)
     };
-    busy.into_iter().filter_map(report).collect()
+    looks.into_iter().filter_map(report).collect()
 }
 
-/// Whether a task of this node has a client, or runs a user's command.
-async fn is_busy(host: &WorkerContext, inputs: &Inputs, id: &ServiceId) -> Result<bool, NetError> {
+/// The TCP ports on which this node's tasks of a service listen. `None` if one of them has a client,
+/// or runs a user's command.
+async fn idle_ports(
+    host: &WorkerContext,
+    inputs: &Inputs,
+    id: &ServiceId,
+) -> Result<Option<BTreeSet<u16>>, NetError> {
+    let mut ports = BTreeSet::new();
     for task in assignments::tasks(&inputs.set).filter(|it| it.service == *id) {
         let container = inputs.containers.get(&task.id).cloned();
         let container = container.and_then(|it| ContainerId::new(it).ok());
         if container.is_some_and(|it| host.executor.has_exec_session(&it)) {
-            return Ok(true);
+            return Ok(None);
         }
         if let Some(namespace) = host.network.namespace(&Owner::Task(task.id.clone()))? {
-            let clients = Sockets::open_in(&namespace).await?.clients().await?;
+            let sockets = Sockets::open_in(&namespace).await?;
+            let clients = sockets.clients().await?;
             if !clients.is_subset(&own_addresses(&inputs.set, id)) {
-                return Ok(true);
+                return Ok(None);
             }
+            ports.extend(sockets.listening_ports().await?.tcp);
         }
     }
-    Ok(false)
+    Ok(Some(ports))
 }

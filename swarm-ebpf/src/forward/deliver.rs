@@ -1,12 +1,16 @@
 //! Delivers packets to an endpoint on this node, or to the outside.
 
-use swarm_abi::hdr::EthHdr;
-use swarm_abi::maps::{ENDPOINT_HOST, ENDPOINT_PROTECTED, ENDPOINT_PUBLISHED_ONLY, EndpointValue};
+use swarm_abi::hdr::{EthHdr, tcp};
+use swarm_abi::maps::{
+    ENDPOINT_HOST, ENDPOINT_PROTECTED, ENDPOINT_PUBLISHED_ONLY, ENDPOINT_WAKING,
+};
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::flow_notes::{self, Egress};
 use super::path_mtu;
 use crate::global::{Outcome, global};
+use crate::lb::failover;
+use crate::maps::Endpoint;
 use crate::observe::ends;
 use crate::packet::{Bytes, Packet};
 use crate::reply::reject;
@@ -15,7 +19,7 @@ use crate::{ip, maps, policy, route};
 
 /// Delivers to an endpoint of this node, if its policy admits the packet. Returns `sent` then.
 #[global(deliver_local)]
-pub fn local(cx: &mut Context, packet: Packet, endpoint: &EndpointValue, sent: Verdict) -> Outcome {
+pub fn local(cx: &mut Context, packet: Packet, endpoint: &Endpoint, sent: Verdict) -> Outcome {
     let header = EthHdr {
         dst: endpoint.mac,
         src: cx.src_mac,
@@ -39,6 +43,9 @@ pub fn local(cx: &mut Context, packet: Packet, endpoint: &EndpointValue, sent: V
         }
         reject::withhold(cx, packet, reason)?;
     }
+    if is_early(cx, packet, endpoint) {
+        return Ok(Verdict::Wake);
+    }
     packet.mark_for_host()?;
     // The task's kernel drops a decrypted packet unless it has passed the veth, which clears that.
     if endpoint.flags & ENDPOINT_HOST == 0 && !packet.is_decrypted() {
@@ -48,6 +55,15 @@ pub fn local(cx: &mut Context, packet: Packet, endpoint: &EndpointValue, sent: V
         Packet::redirect(endpoint.ifindex);
     }
     Ok(sent)
+}
+
+/// Whether a woken task would refuse this packet only because it has yet to open the port again.
+#[inline(always)]
+fn is_early(cx: &mut Context, packet: Packet, task: &Endpoint) -> bool {
+    task.flags & ENDPOINT_WAKING != 0
+        && tcp::is_syn(cx.tcp_flags)
+        && policy::is_held_port(cx, task)
+        && !failover::has_listener(cx, packet, task, cx.tuple.dport_be, cx.is_v6)
 }
 
 /// Delivers a translated packet to the task on this node that the flow in the scratch memory leads

@@ -204,7 +204,7 @@ pub fn listens(
 /// A task whose sockets cannot be looked up counts as listening. So does one that may have NAT of its
 /// own, and needs no listener on the port, and one with a listener that a lookup would miss.
 #[global]
-fn has_listener(
+pub fn has_listener(
     cx: &mut Context,
     packet: Packet,
     task: &Endpoint,

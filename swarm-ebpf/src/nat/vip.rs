@@ -14,8 +14,7 @@
 use swarm_abi::flow;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    ENDPOINT_HOST, EndpointValue, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, InterfaceValue,
-    ServiceValue,
+    ENDPOINT_HOST, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, InterfaceValue, ServiceValue,
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
@@ -192,7 +191,7 @@ pub fn from_node(cx: &mut Context, packet: Packet, vni: u32) -> Result<(), DropR
 
 /// To a task of this node (`endpoint`), which may be the client of a VIP, or to the node itself.
 #[global(vip_deliver)]
-pub fn deliver(cx: &mut Context, packet: Packet, vni: u32, endpoint: &EndpointValue) -> Outcome {
+pub fn deliver(cx: &mut Context, packet: Packet, vni: u32, endpoint: &Endpoint) -> Outcome {
     let mut is_reply = false;
     if endpoint.flags & ENDPOINT_HOST != 0 {
         // A task may have connected with the node's address (`host_access`).

@@ -27,8 +27,8 @@ macro_rules! wire {
 }
 
 wire!(
-    ArpHdr, EthHdr, IcmpHdr, Ipv4Hdr, TcpHdr, TunnelHdr, UdpHdr, VxlanHdr, [u8; 6], [u16; 2], u16,
-    u8
+    ArpHdr, EthHdr, IcmpHdr, Ipv4Hdr, TcpHdr, TunnelHdr, UdpHdr, VxlanHdr, [u8; 6], [u16; 2],
+    [u16; 3], u16, u8
 );
 
 /// A packet or an XDP frame. Its data starts with an Ethernet header.

@@ -36,7 +36,7 @@ pub use self::nodes::{
 pub use self::replies::{
     check_masqueraded_reply, check_published_reply, is_client_admitted, is_peer_denied,
 };
-pub use self::rules::{check_incoming, check_ingress_peer, check_waking};
+pub use self::rules::{check_incoming, check_ingress_peer, check_waking, is_held_port};
 pub use self::source::{
     check_client_source, check_icmp_error, check_probe_result, check_source_network,
     check_task_source, check_untracked_reply, is_forwarded_by_task, is_outside,

@@ -7,9 +7,9 @@ use swarm_abi::Addr;
 use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    EndpointValue, GrantedServer, InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE,
-    PEER_UNKNOWN, PUBLISHED_TARGETS, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, Traffic,
-    VerdictCount, VerdictKey,
+    EndpointValue, GrantedServer, HELD_PORTS, InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES,
+    PEER_OUTSIDE, PEER_UNKNOWN, PUBLISHED_TARGETS, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS,
+    Traffic, VerdictCount, VerdictKey,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -170,6 +170,13 @@ pub fn check_ingress_peer(cx: &mut Context, task: &EndpointValue) -> Result<(), 
         return Err(DropReason::NotAllowed);
     }
     Ok(())
+}
+
+/// Whether the packet is for a port that the task's service had open before its sleep.
+#[global]
+pub fn is_held_port(cx: &Context, task: &EndpointValue) -> bool {
+    let port = traffic(cx, HELD_PORTS, task.identity, cx.tuple.dport_be);
+    (cx.side().policy_rule(&Key::new(Traffic::BITS, port))).is_some()
 }
 
 /// Judges a first packet for a service that sleeps, as its tasks' nodes would.

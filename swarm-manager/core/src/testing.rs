@@ -218,6 +218,7 @@ impl Cluster {
                 serial: service.sleep.as_ref()?.serial,
                 is_active: self.busy.contains(node),
                 client: client.map(String::from),
+                ports: [80, 9100].into(),
             })
         });
         (self.leader).note_activities(&self.store, node, reports.collect(), self.uptime);

@@ -1,6 +1,6 @@
-//! What a node reports about a service that may sleep. The leader stores none of it.
+//! What a node reports about a service that may sleep. The leader stores only the ports.
 
-use alloc::string::String;
+use alloc::{string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,4 +18,6 @@ pub struct Activity {
     pub is_active: bool,
     /// A client that waits for the service to wake.
     pub client: Option<String>,
+    /// The TCP ports on which the node's tasks listen, in the last round before a sleep.
+    pub ports: Vec<u16>,
 }

@@ -9,9 +9,9 @@ use swarm_abi::{
     mac,
     maps::{
         ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_PUBLISHED_ONLY,
-        ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED,
-        InterfaceKey, InterfaceValue, LOCAL_VNI, NET_ADMIN, PARTY_UNKNOWN, PEER_NODES, ROUTER,
-        SourceKey, SourceValue,
+        ENDPOINT_RESTRICTED, ENDPOINT_WAKING, EndpointKey, EndpointValue, INGRESS_VNI, INTERNAL,
+        ISOLATED, InterfaceKey, InterfaceValue, LOCAL_VNI, NET_ADMIN, PARTY_UNKNOWN, PEER_NODES,
+        ROUTER, SourceKey, SourceValue,
     },
 };
 use swarm_model::{
@@ -105,6 +105,13 @@ fn is_isolated(view: &View<'_>, owner: &Owner) -> bool {
     attachments.any(|it| view.policies.isolates(&it.network))
 }
 
+fn is_waking(view: &View<'_>, owner: &Owner) -> bool {
+    let Owner::Task(id) = owner else {
+        return false;
+    };
+    (view.tasks.get(id)).is_some_and(|task| view.policies.is_waking(&task.service))
+}
+
 /// Whether an interface has no connections with the other containers of its local network: it is a
 /// [gateway service](super::GATEWAY_PREFIX), or the network forbids them.
 fn is_alone(view: &View<'_>, interface: &LocalInterface) -> bool {
@@ -138,6 +145,7 @@ pub(super) fn local_endpoint(
             | flag(policy | egress_policy != 0, ENDPOINT_PROTECTED)
             | flag(is_restricted || is_alone, ENDPOINT_RESTRICTED)
             | flag(vni == INGRESS_VNI && !is_host, ENDPOINT_PUBLISHED_ONLY)
+            | flag(is_waking(view, &interface.owner), ENDPOINT_WAKING)
             | family(interface.address),
         mac,
         identity,

@@ -28,12 +28,14 @@ use crate::datapath::party;
 pub type GivenUp = BTreeMap<ServiceId, u64>;
 
 /// What a node has found of a service's use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Use {
     /// A mark of its last traffic, which changes with every new one.
     pub last_traffic: Option<Duration>,
     /// Whether a task has an open connection or a user's command, or the node cannot tell.
     pub is_busy: bool,
+    /// The TCP ports on which its tasks listen.
+    pub ports: BTreeSet<u16>,
 }
 
 /// The services of a node's assignments that may sleep.
@@ -79,6 +81,7 @@ impl Watched {
             serial: self.status.serial,
             is_active: true,
             client: Some(client.into()),
+            ports: Vec::new(),
         }
     }
 }
@@ -152,6 +155,8 @@ impl SleepWatch {
         (watched.last_traffic, watched.reported) = (found.last_traffic, Some(now));
         let is_active = core::mem::take(&mut watched.is_in_doubt) | has_traffic | found.is_busy;
         let serial = watched.status.serial;
+        let is_last_round = watched.status.phase == SleepPhase::Checking;
+        let ports = found.ports.into_iter().filter(|_| is_last_round);
         if watched.is_gone {
             self.services.remove(id);
         }
@@ -160,6 +165,7 @@ impl SleepWatch {
             serial,
             is_active,
             client: None,
+            ports: ports.collect(),
         })
     }
 

@@ -35,7 +35,7 @@ fn watching(phase: SleepPhase) -> SleepWatch {
 fn look(watch: &mut SleepWatch, second: u32, traffic: Option<u32>) -> Option<(u64, bool)> {
     let found = Use {
         last_traffic: traffic.map(|it| it * SECOND),
-        is_busy: false,
+        ..Use::default()
     };
     let id = watch.due(second * SECOND).pop()?;
     let report = watch.report(&id, found, second * SECOND)?;

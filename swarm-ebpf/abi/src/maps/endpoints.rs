@@ -23,7 +23,8 @@ pub struct EndpointValue {
     /// Host side of its veth when on this node, else 0.
     pub ifindex: u32,
     /// [`ENDPOINT_HOST`], [`ENDPOINT_RESTRICTED`], [`ENDPOINT_DRAINING`], [`ENDPOINT_PROTECTED`],
-    /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`], [`ENDPOINT_STOPPING`], [`ENDPOINT_PUBLISHED_ONLY`].
+    /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`], [`ENDPOINT_STOPPING`], [`ENDPOINT_PUBLISHED_ONLY`],
+    /// [`ENDPOINT_WAKING`].
     pub flags: u32,
     /// Its MAC address (02:42:a:b:c:d).
     pub mac: [u8; 6],
@@ -51,6 +52,10 @@ pub const ENDPOINT_RESTRICTED: u32 = 4;
 /// [`EndpointValue::flags`]: a task of this node on the ingress network. The tasks of other services
 /// reach only the ports that [`super::PUBLISHED_TARGETS`] has.
 pub const ENDPOINT_PUBLISHED_ONLY: u32 = 2048;
+
+/// [`EndpointValue::flags`]: a task of this node whose service was just woken. SYNs for its
+/// [`super::HELD_PORTS`] are dropped until it listens there.
+pub const ENDPOINT_WAKING: u32 = 4096;
 
 /// [`EndpointValue::flags`]: a task that gets no new flows, because it is draining.
 pub const ENDPOINT_DRAINING: u32 = 8;

@@ -43,9 +43,9 @@ pub use ejections::{
 };
 pub use endpoints::{
     ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED,
-    ENDPOINT_PUBLISHED_ONLY, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, EndpointKey, EndpointValue,
-    HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, NET_ADMIN, ROUTER, SourceKey,
-    SourceValue,
+    ENDPOINT_PUBLISHED_ONLY, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, ENDPOINT_WAKING, EndpointKey,
+    EndpointValue, HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, NET_ADMIN,
+    ROUTER, SourceKey, SourceValue,
 };
 pub use grants::{Answer, AnswerKey, AnswerValue, GrantKey, GrantValue, GrantedServer};
 pub use ipsec::{
@@ -55,9 +55,9 @@ pub use ipsec::{
 pub use multicast::{Announcement, LOCAL_MEMBERS, MemberKey, MemberValue};
 pub use nodes::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue};
 pub use policy::{
-    FIRST_PEER, FIRST_RULE, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN,
-    PUBLISHED_TARGETS, PolicyFlow, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS, RangeValue, RuleKey,
-    RuleValue, Traffic, VerdictCount, VerdictKey,
+    FIRST_PEER, FIRST_RULE, HELD_PORTS, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE,
+    PEER_UNKNOWN, PUBLISHED_TARGETS, PolicyFlow, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS,
+    RangeValue, RuleKey, RuleValue, Traffic, VerdictCount, VerdictKey,
 };
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, FIREWALLED,

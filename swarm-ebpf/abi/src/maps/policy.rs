@@ -22,6 +22,9 @@ pub const FIRST_PEER: u32 = 16;
 /// In place of a policy: the TCP ports to which a service's published ports lead. The peer of these
 /// rules is that service.
 pub const PUBLISHED_TARGETS: u32 = crate::allow_list::FIRST_RESERVED_LIST;
+/// In place of a policy: the TCP ports that a service had open before its sleep. The peer of these
+/// rules is that service.
+pub const HELD_PORTS: u32 = PUBLISHED_TARGETS + 1;
 
 /// `policy_rules` key: a number of bits, and what they are compared with.
 #[repr(C)]

@@ -5,8 +5,8 @@ use core::ffi::c_void;
 
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    DSR, EndpointValue, FLOW_DSR, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI,
-    INGRESS_VNI, IPSEC_OUT, MASQUERADE_VNI, PublishedValue,
+    DSR, FLOW_DSR, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, IPSEC_OUT,
+    MASQUERADE_VNI, PublishedValue,
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
@@ -242,7 +242,7 @@ fn create_flow(
 pub(super) fn create_remote_flow(
     cx: &mut Context,
     published: &PublishedValue,
-    task: &EndpointValue,
+    task: &Endpoint,
     state: u8,
 ) {
     cx.ct.begin(INGRESS_RETURN_VNI);

@@ -125,7 +125,7 @@ fn prepare_local_flow(
 fn to_task(
     cx: &mut Context,
     packet: Packet,
-    task: &EndpointValue,
+    task: &Endpoint,
     port: Option<&PublishedValue>,
     sent: Verdict,
 ) -> Outcome {

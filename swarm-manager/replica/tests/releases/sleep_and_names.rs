@@ -26,6 +26,7 @@ fn asleep() -> SleepStatus {
         since: Timestamp(2_000_000_000),
         woken_at: Some(Timestamp(1_000_000_000)),
         woken_by: "192.0.2.7".into(),
+        held_ports: Vec::new(),
     }
 }
 

@@ -40,9 +40,11 @@ impl Sleepers {
         let found = Use {
             last_traffic: self.last_traffic,
             is_busy: !self.open_until.is_empty() && env.sabotage != Some(Sabotage::SocketsIgnored),
+            ports: [80].into(),
         };
         for id in self.watch.due(now) {
-            self.outbox.extend(self.watch.report(&id, found, now));
+            self.outbox
+                .extend(self.watch.report(&id, found.clone(), now));
         }
         if env.sabotage == Some(Sabotage::WakeLost) {
             self.outbox.retain(|it| it.client.is_none());

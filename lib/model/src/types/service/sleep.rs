@@ -5,7 +5,7 @@
 //!     ▲─────────┴───────────┘                    └─► Failed ─► Awake
 //! ```
 
-use alloc::string::String;
+use alloc::{string::String, vec::Vec};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -62,6 +62,10 @@ pub struct SleepStatus {
     pub woken_at: Option<Timestamp>,
     /// Who has last woken the service: a service, a client's address, or a request.
     pub woken_by: String,
+    /// The TCP ports on which its tasks listened before the sleep, until [`WAKE_TIMEOUT`] after the
+    /// wake. A new task that has yet to open one does not refuse its clients.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub held_ports: Vec<u16>,
 }
 
 impl SleepStatus {

@@ -1,18 +1,23 @@
 //! The entries of `policy_rules` and `policy_ranges`.
 
-use alloc::{collections::BTreeMap, format, vec, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format, vec,
+    vec::Vec,
+};
 
 use ipnet::IpNet;
 use swarm_abi::{
     allow_list::AllowedKey,
     hdr::ipproto,
     maps::{
-        FIRST_RULE, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PUBLISHED_TARGETS,
+        FIRST_RULE, HELD_PORTS, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PUBLISHED_TARGETS,
         RULE_AUDITED, RULE_HAS_GRANTS, RangeValue, RuleKey, RuleValue, Traffic,
     },
 };
 use swarm_model::{
     hash,
+    id::ServiceId,
     labels::policy::{Policy, Ports, Selector},
     types::Protocol,
 };
@@ -25,7 +30,8 @@ use crate::datapath::{
 
 /// Adds the rules of all policies.
 pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut DesiredMaps) {
-    published_targets(policies, maps);
+    port_list(policies, PUBLISHED_TARGETS, &policies.targets, maps);
+    port_list(policies, HELD_PORTS, &policies.held_ports, maps);
 
     let services = selected_services(policies);
     for (number, policy) in policies.numbered.values() {
@@ -52,10 +58,15 @@ pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut Des
     }
 }
 
-/// Adds the ports at which the tasks of other services reach this node's on the ingress network, as
-/// a scraper does. A port range takes few entries.
-fn published_targets(policies: &Policies<'_>, maps: &mut DesiredMaps) {
-    for (service, targets) in &policies.targets {
+/// Adds TCP ports of services to a list that stands in place of a policy. A port range takes few
+/// entries.
+fn port_list(
+    policies: &Policies<'_>,
+    list: u32,
+    services: &BTreeMap<&ServiceId, BTreeSet<u16>>,
+    maps: &mut DesiredMaps,
+) {
+    for (service, targets) in services {
         let (peer, targets) = (policies.identity(Some(service)), Vec::from_iter(targets));
         for run in targets.chunk_by(|port, next| **next - **port == 1) {
             let ports = Ports::Range {
@@ -63,7 +74,7 @@ fn published_targets(policies: &Policies<'_>, maps: &mut DesiredMaps) {
                 last: *run[run.len() - 1],
                 protocol: Some(Protocol::Tcp),
             };
-            let keys = keys(PUBLISHED_TARGETS, peer, ports).into_iter();
+            let keys = keys(list, peer, ports).into_iter();
             (maps.policy_rules).extend(keys.map(|key| (key, RuleValue { rule: FIRST_RULE })));
         }
     }

@@ -75,8 +75,11 @@ pub struct Policies<'a> {
     networks: BTreeMap<&'a NetworkId, &'a Network>,
     identities: BTreeMap<&'a ServiceId, u32>,
     numbered: BTreeMap<Scope<'a>, (u32, Policy)>,
-    /// The TCP ports to which the published ports of this node's tasks lead.
+    /// The TCP ports to which the published ports of this node's tasks lead. The tasks of other
+    /// services reach these on the ingress network, as a scraper does.
     targets: BTreeMap<&'a ServiceId, BTreeSet<u16>>,
+    /// The TCP ports that this node's tasks of woken services may have yet to open.
+    held_ports: BTreeMap<&'a ServiceId, BTreeSet<u16>>,
 }
 
 impl<'a> Policies<'a> {
@@ -101,6 +104,7 @@ impl<'a> Policies<'a> {
             identities: numbers_in(SERVICES, hashed),
             numbered: BTreeMap::new(),
             targets: targets(assignments),
+            held_ports: held_ports(assignments),
             services,
             owners,
             networks,
@@ -177,6 +181,11 @@ impl<'a> Policies<'a> {
         found.is_some_and(|(_, policy)| !policy.is_audited)
     }
 
+    /// Whether a service was just woken, so that its tasks may have yet to open their ports.
+    pub(super) fn is_waking(&self, service: &ServiceId) -> bool {
+        self.held_ports.contains_key(service)
+    }
+
     /// The number of a service as a peer.
     pub(super) fn identity(&self, service: Option<&ServiceId>) -> u32 {
         let number = service.and_then(|id| self.identities.get(id));
@@ -226,6 +235,19 @@ fn targets(assignments: &Assignments) -> BTreeMap<&ServiceId, BTreeSet<u16>> {
         }
     }
     targets
+}
+
+fn held_ports(assignments: &Assignments) -> BTreeMap<&ServiceId, BTreeSet<u16>> {
+    let held = assignments::tasks(assignments).filter_map(|task| {
+        let ports = &assignments
+            .service(&task.service)?
+            .sleep
+            .as_ref()?
+            .held_ports;
+        let applies = task.is_wanted() && !ports.is_empty();
+        applies.then(|| (&task.service, ports.iter().copied().collect()))
+    });
+    held.collect()
 }
 
 fn protected(service: &ServiceInfo) -> Protected<'_> {

@@ -18,7 +18,7 @@ use swarm_model::{
     time::Timestamp,
     types::{
         Controller, Decision, Service, ServiceMode, SleepPhase, SleepStatus, UpdateState,
-        UpdateStatus,
+        UpdateStatus, WAKE_TIMEOUT,
     },
 };
 
@@ -82,6 +82,13 @@ impl Sleepers {
             Verdict::Wake(by) => wake(&mut service, &by, now),
             Verdict::Enter(phase) => enter(&mut service, phase, now),
         }
+        if let Some(status) = &mut service.sleep {
+            if status.phase == SleepPhase::Asleep && !stored.is_asleep() {
+                status.held_ports = watch.ports();
+            }
+            let release = release_ports(status, now).map(|left| uptime.saturating_add(left));
+            due = due.into_iter().chain(release).min();
+        }
         if service.sleep != stored.sleep {
             draft.put_service(service);
         }
@@ -112,6 +119,20 @@ fn follow_label(store: &Store, service: &mut Service, now: Timestamp) {
     } else if service.sleep_phase() != Some(SleepPhase::Waking) {
         service.sleep = None;
     }
+}
+
+/// Lets the tasks refuse clients again when the time for a wake is over. Returns how long the ports
+/// of a woken service are still held.
+fn release_ports(status: &mut SleepStatus, now: Timestamp) -> Option<Duration> {
+    if status.held_ports.is_empty() || status.phase == SleepPhase::Asleep {
+        return None;
+    }
+    let left = WAKE_TIMEOUT.saturating_sub(now.since(status.woken_at.unwrap_or_default()));
+    if left.is_zero() {
+        status.held_ports.clear();
+        return None;
+    }
+    Some(left)
 }
 
 fn enter(service: &mut Service, phase: SleepPhase, now: Timestamp) {

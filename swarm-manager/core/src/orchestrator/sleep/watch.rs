@@ -1,7 +1,11 @@
 //! The reports about one service, and the phase that follows from them. All times are uptimes of
 //! the leader.
 
-use alloc::{collections::BTreeMap, string::String};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 use core::time::Duration;
 
 use swarm_model::{
@@ -28,6 +32,9 @@ const LONGEST_DEPLOYMENT: Duration = Duration::from_hours(1);
 const FIRST_REQUEST: Duration = Duration::from_secs(5);
 /// The longest name of a client, in bytes.
 const CLIENT_BYTES: usize = 100;
+/// The most ports that are held after a wake. The lowest ones are kept, because the kernel picks high
+/// ones at random.
+const HELD_PORTS: usize = 64;
 
 pub(super) enum Verdict {
     /// The phase stays, at most until then.
@@ -95,6 +102,8 @@ pub(super) struct Watch {
     /// Whether a node has reported use since the service was closed.
     is_disturbed: bool,
     client: Option<String>,
+    /// The ports that nodes have reported since the service was closed.
+    ports: BTreeSet<u16>,
     /// The serial and the time of each node's last report.
     heard: BTreeMap<NodeId, (u64, Duration)>,
 }
@@ -116,6 +125,7 @@ impl Watch {
         uptime: Duration,
     ) -> bool {
         self.heard.insert(node.clone(), (report.serial, uptime));
+        self.ports.extend(report.ports);
         if report.is_active || report.client.is_some() {
             (self.active_at, self.is_disturbed) = (uptime, true);
         }
@@ -125,6 +135,11 @@ impl Watch {
             self.client.get_or_insert(client);
         }
         matches!(phase, SleepPhase::Draining | SleepPhase::Checking) || self.client.is_some()
+    }
+
+    /// The ports on which the service's tasks listen, once the last round of reports is complete.
+    pub(super) fn ports(&self) -> Vec<u16> {
+        self.ports.iter().copied().take(HELD_PORTS).collect()
     }
 
     pub(super) fn judge(
@@ -146,6 +161,7 @@ impl Watch {
         }
         if !status.phase.is_closed() {
             (self.client, self.is_disturbed) = (None, false);
+            self.ports.clear();
         } else if let Some(by) = self.client.as_deref().or(need) {
             return Verdict::Wake(by.into());
         }

@@ -97,6 +97,22 @@ fn an_idle_service_sleeps_with_its_specification_until_a_client_comes() {
 }
 
 #[test]
+fn the_ports_that_were_open_before_a_sleep_are_held_for_the_minute_of_the_wake() {
+    let (mut cluster, web) = asleep(|_| {});
+    let held = |cluster: &Cluster| cluster.service(&web).sleep.clone().unwrap().held_ports;
+    cluster.change_leader();
+    assert_eq!(after(&mut cluster, &web, 300), (Asleep, 0));
+
+    connect(&mut cluster);
+    cluster.busy.push(id("n2"));
+    assert_eq!(after(&mut cluster, &web, 59), (Awake, 2));
+    assert_eq!(held(&cluster), [80, 9100]);
+
+    assert_eq!(after(&mut cluster, &web, 2), (Awake, 2));
+    assert_eq!(held(&cluster), [0; 0]);
+}
+
+#[test]
 fn use_a_missing_report_and_an_election_keep_a_service_awake() {
     let (mut cluster, web) = with(|_| {});
     cluster.busy.push(id("n2"));

@@ -178,6 +178,40 @@ fn a_silent_connection_and_a_running_command_outlast_three_idle_periods() -> Res
     until_asleep(&swarm, "shell")
 }
 
+#[test]
+fn the_waking_client_waits_for_a_port_that_opens_late_and_a_closed_one_is_refused() -> Result<()> {
+    let swarm = Swarm::up(2)?;
+    swarm.run("network create -d overlay app")?;
+    let create = format!(
+        "service create --name=late --network=app {SLEEPS} --init --publish={PUBLISHED}:80 \
+         --constraint=node.hostname==host2 --health-cmd=true --health-interval=1s {} sh -c",
+        swarm.lab.web_image()
+    );
+    let mut words: Vec<_> = create.split(' ').collect();
+    words.push("nc -ll -p 9100 -e cat & sleep 6; exec nc -ll -p 80 -e cat");
+    swarm.manager().swarm(&words)?;
+    let proxy = swarm.start("proxy", 1, "--network=app")?;
+    let vip = proxy.resolve("late")?[0];
+    let by_vip = || connect(&proxy.netns(), (vip, 80).into());
+    wait::until("the first task to listen", CONVERGE_TIMEOUT, by_vip)?;
+    until_asleep(&swarm, "late")?;
+
+    std::thread::scope(|scope| {
+        let outside = scope.spawn(|| connect(&swarm.lab.client(), mesh(&swarm, 1, PUBLISHED)));
+        by_vip().and(outside.join().unwrap())
+    })?;
+
+    let closed = || {
+        Ok(TcpStream::connect_timeout(
+            &(vip, 81).into(),
+            Duration::from_secs(10),
+        ))
+    };
+    let refused = proxy.netns().run(closed)?.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+    Ok(())
+}
+
 /// Sends first SYNs that are never repeated.
 fn flood(from: &Netns, to: SocketAddr, count: u32) -> Result<()> {
     from.run(|| {
