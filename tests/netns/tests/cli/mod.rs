@@ -6,4 +6,4 @@ pub(crate) mod dockerd_parity;
 pub(crate) mod flags;
 pub(crate) mod labels;
 pub(crate) mod remote;
-mod walkthrough;
+pub(crate) mod walkthrough;

@@ -44,7 +44,7 @@ pub use self::{
         write_script,
     },
     network::ipv6_of,
-    provider::Shape,
+    provider::Provider,
     registry_proxy::{RegistryFault, RegistryProxy},
 };
 use crate::netns::{self, Netns};

@@ -8,8 +8,8 @@ use std::{collections::BTreeSet, panic, process::Command, thread};
 
 use anyhow::{Context as _, bail};
 use swarm_testkit::{
-    lab::{Host, Lab, Plan},
-    netns::{ip, run},
+    lab::{Host, Lab, Plan, Provider},
+    netns::{Netns, ip, run},
     wait,
 };
 use swarm_tests_netns::CONVERGE_TIMEOUT;
@@ -20,6 +20,24 @@ const STORY: &str = include_str!("story.txt");
 
 /// The address that tasks of the story ping. Here the client outside the swarm has it.
 const PINGED: &str = "8.8.8.8";
+
+/// The hosts of the story, and the machine that visits their site.
+struct Stage {
+    lab: Lab,
+    client: Netns,
+    is_in_cloud: bool,
+}
+
+impl Stage {
+    /// Replaces the hosts' addresses by those at which the client reaches them.
+    fn for_client(&self, words: &str) -> String {
+        let hosts = self.lab.hosts().iter().filter(|_| self.is_in_cloud);
+        hosts.fold(words.to_owned(), |words, host| {
+            let public = Provider::public_address(host);
+            words.replace(&host.ip().to_string(), &public.to_string())
+        })
+    }
+}
 
 /// One command of the story.
 #[derive(Debug)]
@@ -69,13 +87,14 @@ fn host<'a>(lab: &'a Lab, place: &str, names: &mut Names) -> anyhow::Result<&'a 
     found.with_context(|| format!("no host {filled}"))
 }
 
-fn perform(lab: &Lab, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> {
+fn perform(stage: &Stage, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> {
     let command = fill_in(step.command, names);
     if let Some(curl) = command.strip_prefix("curl ") {
-        let text = run(lab.client().command("curl").args(curl.split(' ')))?;
+        let words = stage.for_client(curl);
+        let text = run(stage.client.command("curl").args(words.split(' ')))?;
         return compare(step, &text, names);
     }
-    let host = host(lab, step.place, names)?;
+    let host = host(&stage.lab, step.place, names)?;
     let words: Vec<&str> = command.split(' ').skip(1).collect();
     let screen = |mut client: Command| terminal::watch(client.args(&words));
     if !is_read_only(&words) {
@@ -111,41 +130,62 @@ fn compare(step: &Step<'_>, text: &str, names: &mut Names) -> anyhow::Result<()>
 }
 
 /// Follows some chapters of the story, which begin with `# `.
-fn follow(lab: &Lab, chapters: &str) {
-    let addresses = lab.hosts().iter();
+fn follow(stage: &Stage, chapters: &str) {
+    let addresses = stage.lab.hosts().iter();
     let addresses = addresses.map(|host| (format!("ip-of-{}", host.name()), host.ip().to_string()));
     let addresses: Names = addresses.collect();
     for chapter in chapters.split("\n# ") {
         let mut names = addresses.clone();
         for step in steps(chapter) {
-            perform(lab, &step, &mut names)
+            perform(stage, &step, &mut names)
                 .with_context(|| format!("{} $ {}", step.place, step.command))
                 .unwrap();
         }
     }
 }
 
-#[test]
-fn every_command_of_the_walkthrough_prints_what_docker_swarm_does() {
-    let mut lab = Lab::start(&Plan::from_environment(4).unwrap()).unwrap();
-    swarm_testkit::walkthrough::push(&lab).unwrap();
-    let route = format!("route add {PINGED} via {}", lab.client_ip());
-    run(lab
-        .client()
+pub(crate) fn walk_through(provider: Option<Provider>) -> anyhow::Result<()> {
+    let mut lab = Lab::start(&Plan::from_environment(4)?)?;
+    swarm_testkit::walkthrough::push(&lab)?;
+    let (client, address) = if let Some(provider) = provider {
+        let internet = lab.move_to(provider, &[80])?;
+        (internet.netns, internet.address)
+    } else {
+        (lab.client(), lab.client_ip())
+    };
+
+    run(client
         .command("ip")
-        .args(["addr", "add", PINGED, "dev", "lo"]))
-    .unwrap();
-    for host in lab.hosts_mut() {
-        ip(host.containerd_namespace(), &route).unwrap();
-        host.spawn_agent().unwrap();
+        .args(["addr", "add", PINGED, "dev", "eth0"]))?;
+    let route = format!("route add {PINGED} via {address}");
+    if provider.is_some() {
+        run(lab.switch().command("ip").args(route.split(' ')))?;
     }
+    for host in lab.hosts_mut() {
+        if provider.is_none() {
+            ip(host.containerd_namespace(), &route)?;
+        }
+        host.spawn_agent()?;
+    }
+
+    let stage = Stage {
+        lab,
+        client,
+        is_in_cloud: provider.is_some(),
+    };
     // The first chapter has a host of its own, because most commands only wait.
     let (alone, together) = STORY.split_once("\n# Three hosts").unwrap();
     thread::scope(|scope| {
-        let first = scope.spawn(|| follow(&lab, alone));
-        follow(&lab, together);
+        let first = scope.spawn(|| follow(&stage, alone));
+        follow(&stage, together);
         first
             .join()
             .unwrap_or_else(|panicked| panic::resume_unwind(panicked));
     });
+    Ok(())
+}
+
+#[test]
+fn every_command_of_the_walkthrough_prints_what_docker_swarm_does() -> anyhow::Result<()> {
+    walk_through(None)
 }

@@ -6,13 +6,13 @@ use std::{
 };
 
 use swarm_testkit::{
-    lab::{Lab, Plan, Shape},
+    lab::{Lab, Plan, Provider},
     traffic::{Endpoint, bulk, seen_source},
     wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, api, until_page};
 
-use crate::network::underlay::ip;
+use crate::{cli::walkthrough::walk_through, network::underlay::ip};
 
 const BYTES: usize = 1 << 20;
 
@@ -42,12 +42,15 @@ fn echo(client: &Endpoint, node: Ipv4Addr, task: &Task) {
     }
 }
 
-fn carries_all_traffic(shape: Shape) {
+fn carries_all_traffic(provider: Provider) {
     let lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
-    let internet = lab.reshape(shape).unwrap();
+    let internet = lab.move_to(provider, &[PUBLISHED, 8081]).unwrap();
     lab.shorten_frames().unwrap();
     let swarm = Swarm::on(lab).unwrap();
     swarm.run("network create --driver=overlay app").unwrap();
+    swarm
+        .run("network create --driver=overlay --opt=encrypted private")
+        .unwrap();
     let flags = format!(
         "--network=app --publish={PUBLISHED}:80 --publish=8081:81 --health-cmd=true --health-interval=1s"
     );
@@ -55,35 +58,82 @@ fn carries_all_traffic(shape: Shape) {
     let db = swarm.start("db", 2, "--network=app").unwrap();
     until_page(&web.netns(), (web.resolve("db").unwrap()[0], 80)).unwrap();
     bulk(&db.netns(), &web.on_app().unwrap(), BYTES as u64).unwrap();
+
     for (host, task) in swarm.lab.hosts().iter().zip([&web, &db]) {
-        let (public, source) = (shape.public_address(host), shape.source_address(host));
-        let page = until_page(&internet.netns, (public, PUBLISHED)).unwrap();
-        assert_eq!(page.client, internet.address.to_string());
-        echo(&internet, public, &web);
-        assert_eq!(seen_source(&task.netns(), &internet).unwrap().ip(), source);
+        for public in provider.public_addresses(host) {
+            let page = until_page(&internet.netns, (public, PUBLISHED)).unwrap();
+            assert_eq!(page.client, internet.address.to_string());
+            echo(&internet, public, &web);
+            // A stack calls its own public name.
+            until_page(&db.netns(), (public, PUBLISHED)).unwrap();
+        }
+        let source = seen_source(&task.netns(), &internet).unwrap().ip();
+        assert_eq!(source, Provider::public_address(host));
         bulk(&task.netns(), &internet, BYTES as u64).unwrap();
     }
+
+    let client = swarm.start("client", 1, "--network=private").unwrap();
+    let vault = swarm.start("vault", 2, "--network=private").unwrap();
+    until_page(&client.netns(), (client.resolve("vault").unwrap()[0], 80)).unwrap();
+    let vault = Endpoint {
+        netns: vault.netns(),
+        address: client.resolve("tasks.vault").unwrap()[0],
+    };
+    bulk(&client.netns(), &vault, BYTES as u64).unwrap();
+
     swarm.run("network test").unwrap();
+    let status = swarm.run("status").unwrap();
+    assert!(status.contains("No problems"), "{status}");
 }
 
 #[test]
-fn hosts_with_a_single_address_and_an_on_link_gateway_carry_all_traffic() {
-    carries_all_traffic(Shape::SingleAddress);
+fn hosts_at_aws_carry_all_traffic() {
+    carries_all_traffic(Provider::AWS);
 }
 
 #[test]
-fn hosts_with_a_public_and_a_narrower_private_nic_carry_all_traffic() {
-    carries_all_traffic(Shape::TwoNics);
+fn hosts_at_azure_carry_all_traffic() {
+    carries_all_traffic(Provider::AZURE);
 }
 
 #[test]
-fn hosts_with_a_lower_second_address_carry_all_traffic() {
-    carries_all_traffic(Shape::LowerAddress);
+fn hosts_at_gcp_carry_all_traffic() {
+    carries_all_traffic(Provider::GCP);
 }
 
 #[test]
-fn hosts_with_a_floating_address_carry_all_traffic() {
-    carries_all_traffic(Shape::FloatingAddress);
+fn hosts_at_hetzner_carry_all_traffic() {
+    carries_all_traffic(Provider::HETZNER);
+}
+
+#[test]
+fn hosts_at_digitalocean_carry_all_traffic() {
+    carries_all_traffic(Provider::DIGITALOCEAN);
+}
+
+#[test]
+fn the_walkthrough_passes_at_aws() -> anyhow::Result<()> {
+    walk_through(Some(Provider::AWS))
+}
+
+#[test]
+fn the_walkthrough_passes_at_azure() -> anyhow::Result<()> {
+    walk_through(Some(Provider::AZURE))
+}
+
+#[test]
+fn the_walkthrough_passes_at_gcp() -> anyhow::Result<()> {
+    walk_through(Some(Provider::GCP))
+}
+
+#[test]
+fn the_walkthrough_passes_at_hetzner() -> anyhow::Result<()> {
+    walk_through(Some(Provider::HETZNER))
+}
+
+#[test]
+fn the_walkthrough_passes_at_digitalocean() -> anyhow::Result<()> {
+    walk_through(Some(Provider::DIGITALOCEAN))
 }
 
 #[test]
