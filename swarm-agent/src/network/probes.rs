@@ -4,13 +4,15 @@
 use std::{
     collections::BTreeMap,
     future::poll_fn,
-    io,
+    io::{self, IoSlice},
     net::SocketAddr,
     ops::ControlFlow,
+    os::fd::AsRawFd as _,
     task::{Context, Poll},
 };
 
 use futures::future::join_all;
+use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrIn, sendmsg};
 use swarm_agent_core::network_test::{
     Datagram, Fixture, PREFIX_LEN, Retransmissions, Role, judge_bursts,
 };
@@ -19,7 +21,10 @@ use swarm_agent_net::{
     probe_namespace::{ProbeInterface, ProbeNamespace},
 };
 use swarm_model::agent_call::{LostBurst, PROBE_PORT, ProbeRequest};
-use tokio::{io::ReadBuf, net::UdpSocket};
+use tokio::{
+    io::{Interest, ReadBuf},
+    net::UdpSocket,
+};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
@@ -96,7 +101,7 @@ impl Probes {
     pub(crate) async fn send(&self, datagram: Datagram) {
         let socket = self.sockets.iter().find(|(role, _)| *role == datagram.from);
         if let Some((_, socket)) = socket
-            && let Err(error) = socket.send_to(&datagram.payload, datagram.to).await
+            && let Err(error) = send_copies(socket, &datagram).await
         {
             debug!(%error, to = %datagram.to, "cannot send a probe");
         }
@@ -115,6 +120,24 @@ impl Probes {
         })
         .await
     }
+}
+
+async fn send_copies(socket: &UdpSocket, datagram: &Datagram) -> io::Result<usize> {
+    let segment = u16::try_from(datagram.payload.len()).map_err(io::Error::other)?;
+    let copies = vec![IoSlice::new(&datagram.payload); datagram.copies.into()];
+    let control = (datagram.copies > 1).then_some(ControlMessage::UdpGsoSegments(&segment));
+    let to = SockaddrIn::from(datagram.to);
+    let send = || {
+        let flags = MsgFlags::empty();
+        Ok(sendmsg(
+            socket.as_raw_fd(),
+            &copies,
+            control.as_slice(),
+            flags,
+            Some(&to),
+        )?)
+    };
+    socket.async_io(Interest::WRITABLE, send).await
 }
 
 impl Network {

@@ -89,6 +89,8 @@ pub struct ProbeLink {
     pub loss_percent: u16,
     /// Whether the partner has replied to a ping on the overlay. Linux offloads no checksum of ICMP.
     pub has_pinged: bool,
+    /// Whether datagrams that were sent with `UDP_SEGMENT` are lost, although single ones pass.
+    pub loses_bursts: bool,
 }
 
 /// The outcome of a network test. Nodes are named by their host names.

@@ -38,6 +38,10 @@ const COUNTED: u16 = SMALL + 1;
 const COUNTED_PROBES: u16 = 20;
 /// Rounds after the last of those until the missing ones count as lost.
 const LINGER_ROUNDS: u32 = 20;
+/// Length and number of the probes that are sent in one call with `UDP_SEGMENT`, as QUIC does. They
+/// follow the counted ones on the overlay, once in a round.
+const BURST: u16 = 512;
+const BURST_PROBES: u16 = 4;
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
 
@@ -48,6 +52,8 @@ pub struct Datagram {
     pub from: Role,
     pub to: SocketAddrV4,
     pub payload: Vec<u8>,
+    /// How many copies are sent, as one GSO packet.
+    pub copies: u16,
 }
 
 /// The probes to one partner on one path.
@@ -68,6 +74,9 @@ struct Link {
     counted: u16,
     returned: u16,
     lingered: u32,
+    /// The bursts that were sent, and the probes of the last one that have returned.
+    bursts: u32,
+    burst_replies: u16,
 }
 
 impl Link {
@@ -83,9 +92,29 @@ impl Link {
             ROUNDS
         };
         if self.has_passed() {
-            return self.returned >= COUNTED_PROBES || self.lingered > LINGER_ROUNDS;
+            return if self.awaits_burst() {
+                self.bursts > LINGER_ROUNDS
+            } else {
+                self.returned >= COUNTED_PROBES || self.lingered > LINGER_ROUNDS
+            };
         }
         self.rounds > limit
+    }
+
+    /// Whether a burst has yet to return whole. Only a path that loses nothing else gets any.
+    fn awaits_burst(&self) -> bool {
+        self.from == Role::Overlay
+            && self.returned >= COUNTED_PROBES
+            && self.burst_replies < BURST_PROBES
+    }
+
+    fn burst(&mut self, now: Duration) -> Datagram {
+        self.bursts += 1;
+        self.burst_replies = 0;
+        Datagram {
+            copies: BURST_PROBES,
+            ..self.request(BURST, now)
+        }
     }
 
     /// The length of the next counted probe, unless all were sent.
@@ -101,8 +130,12 @@ impl Link {
         let micros = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
         payload.extend(micros.to_be_bytes());
         payload.resize(length.saturating_sub(HEADERS).into(), 0);
-        let (from, to) = (self.from, self.to);
-        Datagram { from, to, payload }
+        Datagram {
+            from: self.from,
+            to: self.to,
+            payload,
+            copies: 1,
+        }
     }
 
     /// The lengths to send in this round.
@@ -132,6 +165,10 @@ impl Link {
         if length == COUNTED && self.returned < self.counted {
             self.returned += 1;
             return self.count();
+        }
+        if length == BURST && self.bursts > 0 {
+            self.burst_replies = self.burst_replies.saturating_add(1);
+            return None;
         }
         if self.replies == 0 {
             self.rounds = 0;
@@ -185,6 +222,8 @@ impl Prober {
                     counted: 0,
                     returned: 0,
                     lingered: 0,
+                    bursts: 0,
+                    burst_replies: 0,
                 };
                 links.insert((partner.number, from.path()), link);
             }
@@ -212,7 +251,9 @@ impl Prober {
         for link in self.links.values_mut().filter(|it| !it.is_finished()) {
             link.rounds += 1;
             let has_route = link.from != Role::Encrypted || tunnels.contains(&link.node);
-            if has_route && !link.is_finished() {
+            if link.awaits_burst() {
+                requests.push(link.burst(now));
+            } else if has_route && !link.is_finished() {
                 let lengths = link.lengths().into_iter();
                 requests.extend(lengths.map(|length| link.request(length, now)));
             }
@@ -244,6 +285,7 @@ impl Prober {
                     from: at,
                     to: source,
                     payload: [&[REPLY], rest].concat(),
+                    copies: 1,
                 })
             }
             REPLY if at == link.from => {
@@ -263,6 +305,7 @@ impl Prober {
     pub fn into_links(self) -> Vec<ProbeLink> {
         let seen = |link: Link| ProbeLink {
             loss_percent: (link.counted - link.returned) * 100 / COUNTED_PROBES,
+            loses_bursts: link.is_finished() && link.awaits_burst(),
             ..link.seen
         };
         self.links.into_values().map(seen).collect()

@@ -22,7 +22,7 @@ use super::pairs::{ALL_PAIRS_UP_TO, Member, NetworkTest};
 pub const NODE_FAILED: &str = "node-failed";
 /// The [`NetworkProblem::cause`] of a path that loses some packets.
 pub const PACKET_LOSS: &str = "packet-loss";
-/// The [`NetworkProblem::cause`] of a path that loses bursts of TCP.
+/// The [`NetworkProblem::cause`] of a path that loses bursts of TCP or UDP.
 pub const OFFLOAD: &str = "offload";
 /// The loss from which a path fails. One probe is 5 %.
 const FAILING_LOSS_PERCENT: u16 = 10;
@@ -57,6 +57,7 @@ enum Cause<'a> {
     WireGuardBlocked,
     MeshFailed,
     Offload,
+    UdpOffload,
     PacketLoss,
 }
 
@@ -98,6 +99,9 @@ impl<'a> Witness<'a> {
         let (there, back) = ((self.name(), to.name()), (to.name(), self.name()));
         if link.loss_percent >= FAILING_LOSS_PERCENT {
             return Some((Cause::PacketLoss, there.min(back)));
+        }
+        if link.loses_bursts {
+            return Some((Cause::UdpOffload, there));
         }
         let mut lost = self.seen.lost_bursts.iter();
         let lost = lost.find(|it| (it.partner, ProbePath::Mesh) == (link.partner, link.path))?;
@@ -151,7 +155,8 @@ impl<'a> Evidence<'a> {
         let overlay =
             (from.link(to, ProbePath::Overlay)).filter(|_| link.path != ProbePath::Overlay);
         let of_overlay = overlay.and_then(|overlay| self.cause((from, to), overlay));
-        let of_overlay = of_overlay.filter(|(cause, _)| *cause != Cause::PacketLoss);
+        let is_partial = |cause| matches!(cause, Cause::PacketLoss | Cause::UdpOffload);
+        let of_overlay = of_overlay.filter(|(cause, _)| !is_partial(*cause));
         let is_narrow = matches!(of_overlay, Some((Cause::MtuBlackHole(_), _)));
         let arrived = to.link(from, link.path).map_or(0, |it| it.longest_request);
         let (there, back) = ((from.name(), to.name()), (to.name(), from.name()));
@@ -205,13 +210,12 @@ impl<'a> Evidence<'a> {
         cause: Cause<'_>,
         directions: &BTreeSet<Direction<'_>>,
     ) -> Option<String> {
+        const SEGMENTATION: &str = "tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off";
         let settings = [
             (Cause::MeshFailed, "tx off"),
             (Cause::ChecksumOffload, "tx-checksum-ip-generic off"),
-            (
-                Cause::Offload,
-                "tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off",
-            ),
+            (Cause::Offload, SEGMENTATION),
+            (Cause::UdpOffload, SEGMENTATION),
         ];
         let (_, setting) = settings.into_iter().find(|it| it.0 == cause)?;
         let nics = self
@@ -261,7 +265,7 @@ impl Cause<'_> {
             Self::NoTunnel => "no-tunnel",
             Self::WireGuardBlocked => "wireguard-blocked",
             Self::MeshFailed => "mesh-failed",
-            Self::Offload => OFFLOAD,
+            Self::Offload | Self::UdpOffload => OFFLOAD,
             Self::PacketLoss => PACKET_LOSS,
         }
     }
@@ -320,6 +324,10 @@ impl Cause<'_> {
             Self::Offload => format!(
                 "Bursts of TCP through the routing mesh are lost {ways}, although single packets \
                  pass. The sender's NIC probably segments VXLAN wrongly."
+            ),
+            Self::UdpOffload => format!(
+                "Bursts of UDP, as QUIC sends them, are lost {ways}, although single packets pass. \
+                 The sender's NIC probably segments VXLAN wrongly."
             ),
             Self::PacketLoss => format!(
                 "Packets are lost {pairs}. Look for errors and drops in `ip -s link` of the nodes, \

@@ -83,7 +83,15 @@ fn probe(test: &NetworkTest, has_tunnels: bool, wire: Wire) -> Vec<Outcome> {
             };
             let source = at.counterpart().address(members[from].request.number);
             let (source, length) = (SocketAddrV4::new(source, 1012), sent.payload.len() + 28);
-            if wire(&members[from].name, &members[to].name, at.path(), length) {
+            let (sender, receiver) = (&members[from].name, &members[to].name);
+            // The wire sees a burst as one packet, as a veth does.
+            let passes = wire(
+                sender,
+                receiver,
+                at.path(),
+                length * usize::from(sent.copies),
+            );
+            for _ in (0..sent.copies).filter(|_| passes) {
                 let next = probers[to].receive(at, source, &sent.payload, now);
                 queue.extend(next.map(|it| (to, it)));
             }
@@ -149,6 +157,20 @@ fn lost_probes_beside_a_ping_that_passes_are_blamed_on_the_checksum_offload_of_t
     );
     let advice = "Try `ethtool -K ens192 tx-checksum-ip-generic off` on b.";
     assert!(report.problems[0].message.ends_with(advice), "{report:?}");
+}
+
+#[test]
+fn a_path_that_loses_only_udp_bursts_is_blamed_on_the_nic_of_their_sender() {
+    let test = of_swarm(&cluster(&["a", "b"]));
+    let outcomes = probe(&test, true, |from, _, _, length| {
+        from != "b" || length <= 1450
+    });
+    assert_eq!(
+        problems(&report(&test, &outcomes)),
+        [
+            "offload: Bursts of UDP, as QUIC sends them, are lost from b to a, although single packets pass"
+        ]
+    );
 }
 
 #[test]

@@ -169,8 +169,11 @@ fn a_network_test_names_a_nic_that_cannot_segment_vxlan_and_its_advice_helps() {
     let report = finish(start(swarm.manager()), 1);
     check_problems(
         &report,
-        &["Bursts of TCP through the routing mesh are lost from host2 to host1, although"],
-        2,
+        &[
+            "Bursts of TCP through the routing mesh are lost from host2 to host1, although",
+            "Bursts of UDP, as QUIC sends them, are lost from host2 to host1",
+        ],
+        3,
     );
     let message = report["Problems"][0]["Message"].as_str().unwrap();
     assert!(message.ends_with("` on host2."), "{message}");
