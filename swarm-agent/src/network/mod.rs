@@ -192,6 +192,15 @@ impl Network {
         self.host_address.subscribe()
     }
 
+    /// The MTU of `swhost0`, which is that of the ingress network; 0 while it is missing.
+    pub(crate) async fn host_mtu(&self) -> usize {
+        let link = self
+            .netlink
+            .link_by_name(swarm_agent_net::host_pair::HOST_NAME)
+            .await;
+        link.ok().flatten().map_or(0, |link| link.mtu as usize)
+    }
+
     /// The node's assignments, as the maps have them. They are empty outside a swarm.
     pub(crate) fn assignments(&self) -> watch::Receiver<Arc<Assignments>> {
         self.assignments.subscribe()

@@ -11,6 +11,7 @@ use std::{
 };
 
 use futures::future::OptionFuture;
+use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
 use swarm_abi::notifications::PORT;
 use swarm_agent_core::{findings::Probe, ingress::ClaimMessage, notifications::Notification};
 use swarm_agent_net::host_pair;
@@ -70,6 +71,8 @@ async fn exchange(
         // A neighbour could reach the address through another interface, where no program checks
         // the sender.
         socket.bind_device(Some(host_pair::HOST_NAME.as_bytes()))?;
+        // A full-size probe must not be fragmented.
+        set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::DO)?;
         host.ingress.send_through(&socket);
         let probes = PathProbes::new(&host.network, &socket);
         tokio::select! {

@@ -4,7 +4,10 @@
 use std::{convert::Infallible, net::Ipv4Addr};
 
 use parking_lot::Mutex;
-use swarm_abi::notifications::PORT;
+use swarm_abi::{
+    hdr::{ipv4, udp},
+    notifications::PORT,
+};
 use swarm_agent_core::findings::{PathMonitor, Probe};
 use tokio::{net::UdpSocket, time::sleep};
 use tracing::debug;
@@ -36,8 +39,8 @@ impl<'a> PathProbes<'a> {
             let (due, pause) = self.monitor.lock().tick(own, &set);
             drop(set);
             self.report();
-            for peer in due {
-                self.send(Probe::Request, peer).await;
+            for (probe, peer) in due {
+                self.send(probe, peer).await;
             }
             sleep(pause).await;
         }
@@ -47,12 +50,28 @@ impl<'a> PathProbes<'a> {
         match probe {
             Probe::Request => self.send(Probe::Reply, sender).await,
             Probe::Reply => self.monitor.lock().replied(sender),
+            Probe::FullSizeRequest => self.send(Probe::FullSizeReply, sender).await,
+            Probe::FullSizeReply => self.monitor.lock().carries_full_size(sender),
         }
     }
 
     async fn send(&self, probe: Probe, peer: Ipv4Addr) {
-        if let Err(error) = self.socket.send_to(probe.bytes(), (peer, PORT)).await {
-            debug!(%peer, %error, "cannot send a probe; it counts as lost");
+        let mut datagram = probe.bytes().to_vec();
+        if probe == Probe::FullSizeRequest {
+            let length = self
+                .network
+                .host_mtu()
+                .await
+                .saturating_sub(ipv4::LEN + udp::LEN);
+            datagram.resize(length.max(datagram.len()), b' ');
+        }
+
+        match self.socket.send_to(&datagram, (peer, PORT)).await {
+            Ok(_) => {}
+            Err(error) if error.raw_os_error() == Some(libc::EMSGSIZE) => {
+                self.monitor.lock().carries_full_size(peer);
+            }
+            Err(error) => debug!(%peer, %error, "cannot send a probe; it counts as lost"),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Background probes of the overlay. In each period a node probes one peer, the next in turn. One
 //! that does not reply gets a burst of probes, and two bad bursts in a row make a fault, so a peer's
 //! agent may restart meanwhile. Probes go between the nodes' addresses on the ingress network, and
-//! so through the eBPF programs and VXLAN, as the packets of tasks do.
+//! so through the eBPF programs and VXLAN, as the packets of tasks do. The first probe of a period
+//! is followed by one of the full MTU.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -24,12 +25,18 @@ const BAD_LOSSES: u32 = 4;
 const TOLERATED_LOSSES: u32 = 1;
 /// A node is cut off when it has lost so many peers or all, and has heard none for as many periods.
 const SILENT_PEERS: usize = 3;
+/// The periods in a row in which only the full-size probe is lost, from which a path is narrow. The
+/// first one may only discover the path MTU.
+const NARROW_PERIODS: u32 = 4;
 
 /// A datagram between two monitors. Neither is a list of tasks, as a notification is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
     Request,
     Reply,
+    /// Spaces fill it up to the MTU.
+    FullSizeRequest,
+    FullSizeReply,
 }
 
 impl Probe {
@@ -37,12 +44,20 @@ impl Probe {
         match self {
             Self::Request => b"?",
             Self::Reply => b"!",
+            Self::FullSizeRequest => b"??",
+            Self::FullSizeReply => b"!!",
         }
     }
 
     pub fn parse(datagram: &[u8]) -> Option<Self> {
-        let mut all = [Self::Request, Self::Reply].into_iter();
-        all.find(|probe| probe.bytes() == datagram)
+        let mut all = [
+            Self::Request,
+            Self::Reply,
+            Self::FullSizeRequest,
+            Self::FullSizeReply,
+        ]
+        .into_iter();
+        all.find(|probe| probe.bytes() == datagram.trim_ascii_end())
     }
 }
 
@@ -66,6 +81,9 @@ struct Path {
     state: State,
     /// In this period.
     replies: u32,
+    /// The periods that have ended since the last reply to a full-size probe; `None` if this one has
+    /// had such a reply.
+    narrow_periods: Option<u32>,
 }
 
 impl Path {
@@ -77,7 +95,8 @@ impl Path {
     fn next_state(&self) -> Option<State> {
         let (is_silent, lost) = (self.replies == 0, BURST.saturating_sub(self.replies));
         match self.state {
-            State::Routine => is_silent.then_some(State::Suspect),
+            State::Routine if is_silent => Some(State::Suspect),
+            State::Routine => self.narrow_periods.map(|_| State::Routine),
             State::Suspect => (lost >= BAD_LOSSES).then_some(State::Failing),
             State::Failing | State::Lossy | State::Broken | State::Recovering if is_silent => {
                 Some(State::Broken)
@@ -109,8 +128,8 @@ impl PathMonitor {
     /// The time before the first tick, in which the peers learn of a new node.
     pub const FIRST_PAUSE: Duration = PERIOD;
 
-    /// Returns the peers that get a request now, and the time until the next tick.
-    pub fn tick(&mut self, own: Ipv4Addr, set: &Assignments) -> (Vec<Ipv4Addr>, Duration) {
+    /// Returns the requests to send now, and the time until the next tick.
+    pub fn tick(&mut self, own: Ipv4Addr, set: &Assignments) -> (Vec<(Probe, Ipv4Addr)>, Duration) {
         let is_first = self.ticks_left == 0;
         if is_first {
             self.begin_period(own, set);
@@ -118,9 +137,17 @@ impl PathMonitor {
         let has_burst = self.paths.values().any(Path::has_burst);
         let ticks = if has_burst { BURST } else { 1 };
         self.ticks_left = if is_first { ticks } else { self.ticks_left } - 1;
-        let paths = self.paths.iter();
-        let due = paths.filter(|(_, path)| is_first || path.has_burst());
-        (due.map(|(address, _)| *address).collect(), PERIOD / ticks)
+
+        let mut due = Vec::new();
+        for (address, path) in &self.paths {
+            if is_first || path.has_burst() {
+                due.push((Probe::Request, *address));
+            }
+            if is_first && path.state == State::Routine {
+                due.push((Probe::FullSizeRequest, *address));
+            }
+        }
+        (due, PERIOD / ticks)
     }
 
     fn begin_period(&mut self, own: Ipv4Addr, set: &Assignments) {
@@ -131,6 +158,7 @@ impl PathMonitor {
             let is_peer = peers.get(address) == Some(&&path.peer);
             let next = path.next_state().filter(|_| is_peer);
             (path.state, path.replies) = (next.unwrap_or(path.state), 0);
+            path.narrow_periods = path.narrow_periods.map(|periods| periods.saturating_add(1));
             next.is_some()
         });
         let broken = self.paths.values().filter(|it| it.state == State::Broken);
@@ -149,6 +177,7 @@ impl PathMonitor {
                 peer: (*peer).clone(),
                 state: State::Routine,
                 replies: 0,
+                narrow_periods: Some(0),
             };
             self.paths.insert(*address, path);
             self.cursor = Some(*address);
@@ -163,16 +192,30 @@ impl PathMonitor {
         }
     }
 
+    /// Notes that a full-size probe has arrived, or that this host knows the path's lower MTU.
+    pub fn carries_full_size(&mut self, to: Ipv4Addr) {
+        if let Some(path) = self.paths.get_mut(&to) {
+            path.narrow_periods = None;
+        }
+    }
+
     /// Writes the faults, as of the last whole period.
     pub fn report(&self, found: &mut HostFindings) {
         let fault = |path: &Path| {
+            let is_narrow =
+                path.state == State::Routine && path.narrow_periods >= Some(NARROW_PERIODS);
             let is_broken = match path.state {
+                State::Routine if is_narrow => false,
                 State::Routine | State::Suspect | State::Failing => return None,
                 State::Lossy => false,
                 State::Broken | State::Recovering => true,
             };
             let peer = path.peer.clone();
-            Some(PathFault { peer, is_broken })
+            Some(PathFault {
+                peer,
+                is_broken,
+                is_narrow,
+            })
         };
         found.paths = self.paths.values().filter_map(fault).collect();
         found.is_cut_off = self.is_cut_off;

@@ -21,6 +21,8 @@ struct Lab {
     monitor: PathMonitor,
     set: Assignments,
     requests: u32,
+    /// The peer that full-size probes do not reach.
+    narrow: Option<u32>,
 }
 
 impl Lab {
@@ -42,6 +44,7 @@ impl Lab {
             monitor: PathMonitor::default(),
             set: items.map(|item| (key_of(&item), item)).collect(),
             requests: 0,
+            narrow: None,
         }
     }
 
@@ -50,7 +53,13 @@ impl Lab {
         let mut now = Duration::ZERO;
         while now < Duration::from_secs(seconds) {
             let (due, pause) = self.monitor.tick(address(1), &self.set);
-            for peer in due {
+            for (probe, peer) in due {
+                if probe == Probe::FullSizeRequest {
+                    if self.narrow.map(address) != Some(peer) {
+                        self.monitor.carries_full_size(peer);
+                    }
+                    continue;
+                }
                 self.requests += 1;
                 if returns(peer.to_bits() & 0xffff, self.requests) {
                     self.monitor.replied(peer);
@@ -61,7 +70,13 @@ impl Lab {
         let mut found = HostFindings::default();
         self.monitor.report(&mut found);
         let faults = found.paths.iter().map(|it| {
-            let state = if it.is_broken { "broken" } else { "lossy" };
+            let state = if it.is_broken {
+                "broken"
+            } else if it.is_narrow {
+                "narrow"
+            } else {
+                "lossy"
+            };
             format!("{} {state}", &it.peer.as_str()[..2])
         });
         let cut_off = found.is_cut_off.then(|| String::from("cut off"));
@@ -78,6 +93,17 @@ fn a_healthy_swarm_of_any_size_costs_a_node_one_probe_in_five_seconds() {
             (String::new(), 20)
         );
     }
+}
+
+#[test]
+fn a_path_that_loses_only_full_size_probes_is_narrow_after_four_periods() {
+    let mut lab = Lab::new(2);
+    lab.narrow = Some(2);
+    assert_eq!(lab.run(20, |_, _| true), "");
+    assert_eq!(lab.run(5, |_, _| true), "n2 narrow");
+
+    lab.narrow = None;
+    assert_eq!(lab.run(10, |_, _| true), "");
 }
 
 #[test]

@@ -37,3 +37,20 @@ fn removed_pins_and_an_interface_that_was_set_down_are_repaired() {
     is_served();
     site.until_healed();
 }
+
+#[test]
+fn an_mtu_black_hole_on_the_overlay_is_named_without_a_test() {
+    let site = Site::on(Swarm::up(2).unwrap());
+    let lab = &site.swarm.lab;
+    lab.drop_matching(2, 1, "udp dport 4789 meta length > 1300")
+        .unwrap();
+    site.diagnose(
+        1,
+        "path",
+        &["host2", "do not reach host1", "MTU black hole"],
+    );
+
+    lab.heal().unwrap();
+    site.swarm.run("network test").unwrap();
+    site.until_healed();
+}

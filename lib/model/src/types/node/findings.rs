@@ -77,6 +77,9 @@ pub struct PathFault {
     pub peer: NodeId,
     /// Whether all are lost, and not only some.
     pub is_broken: bool,
+    /// Whether only those of the full MTU are lost.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_narrow: bool,
 }
 
 /// Connections that a policy denies.

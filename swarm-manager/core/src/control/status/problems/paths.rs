@@ -46,7 +46,7 @@ impl<'a> Paths<'a> {
         let (mut pairs, mut tunnels) = (BTreeMap::new(), BTreeSet::new());
         for (id, node) in &nodes {
             let faults = reported(node).into_iter().flat_map(|it| &it.paths);
-            for fault in faults.filter(|it| nodes.contains_key(&it.peer)) {
+            for fault in faults.filter(|it| !it.is_narrow && nodes.contains_key(&it.peer)) {
                 let pair = [(*id).min(&fault.peer), (*id).max(&fault.peer)];
                 *pairs.entry(pair).or_default() |= fault.is_broken;
             }
@@ -100,6 +100,11 @@ impl<'a> Paths<'a> {
         }
         all.extend(self.tunnels.iter().map(|pair| self.of_tunnel(store, *pair)));
         all.extend((self.nodes.values()).filter_map(|node| self.of_cleartext(store, node)));
+        all.extend(
+            self.nodes
+                .values()
+                .filter_map(|node| self.of_black_hole(node)),
+        );
         all.extend(self.nodes.values().filter_map(|node| of_rotation(node)));
         all
     }
@@ -128,11 +133,28 @@ impl<'a> Paths<'a> {
         Some(problem.because(cause).severe())
     }
 
+    /// The peers that a node's full-size packets do not reach. Those before 0.7.0 ignore such probes.
+    fn of_black_hole(&self, node: &Node) -> Option<Problem> {
+        let faults = reported(node)?.paths.iter().filter(|fault| fault.is_narrow);
+        let peers = faults.filter_map(|fault| self.nodes.get(&fault.peer).copied());
+        let peers: Vec<&Node> = peers.filter(|peer| !is_too_old(peer)).collect();
+        if peers.is_empty() {
+            return None;
+        }
+
+        let summary = format!("its full-size packets do not reach {}", names(&peers));
+        let problem = Problem::new(ProblemKind::Path, subject(node), summary);
+        Some(problem.because(
+            "MTU black hole: short probes return, and long ones are lost without an ICMP error",
+        ))
+    }
+
     /// The ready peers that a node has lost, if it hears none at all.
     fn unreached_by(&self, node: &Node) -> Vec<&'a Node> {
         let found = reported(node).filter(|it| it.is_cut_off);
         let faults = found.into_iter().flat_map(|it| &it.paths);
-        let peers = faults.filter_map(|it| self.nodes.get(&it.peer));
+        let lost = faults.filter(|fault| !fault.is_narrow);
+        let peers = lost.filter_map(|it| self.nodes.get(&it.peer));
         peers.copied().collect()
     }
 }

@@ -197,6 +197,7 @@ impl World {
         let fault = |peer: &&str| PathFault {
             peer: id(peer),
             is_broken,
+            is_narrow: false,
         };
         self.reported(0).paths = peers.iter().map(fault).collect();
     }
