@@ -325,7 +325,7 @@ impl Renewer {
     async fn trust_roots(&self) -> Option<CertificateIssuer> {
         let wanted = self.desired.borrow().clone()?;
         if let Err(error) = self.certificates.trust(&wanted.ca_pem).await {
-            error!(%error, "cannot replace the trusted root");
+            error!(finding = "retry", %error, "cannot replace the trusted root");
             return None;
         }
         Some(wanted.issuer)

@@ -221,7 +221,7 @@ impl NodeKey {
                 Ok(true) => manager.node_key_sealed(seal_with).await?,
                 Ok(false) => break,
                 Err(error) => {
-                    error!(%error, "cannot reseal the node's private key; retrying");
+                    error!(finding = "retry", %error, "cannot reseal the node's private key; retrying");
                     sleep(RETRY_PAUSE).await;
                     break; // on the next connection the manager repeats the message
                 }

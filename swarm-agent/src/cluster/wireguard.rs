@@ -175,7 +175,7 @@ impl Encryption {
                 Ok(rest) => rest,
                 Err(ReconcileError::Plane(DataPlaneError::Down)) => return,
                 Err(error) => {
-                    warn!(%error, "cannot update the WireGuard tunnels; encrypted traffic does not reach all nodes");
+                    warn!(finding = "retry", %error, "cannot update the WireGuard tunnels; encrypted traffic does not reach all nodes");
                     POLL_INTERVALS[1]
                 }
             };

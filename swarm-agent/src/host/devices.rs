@@ -52,7 +52,7 @@ async fn poll(
         return;
     }
     for (device, error) in &found {
-        warn!(%device, %error, "a device is missing; no task that needs it is placed here");
+        warn!(finding = "event", %device, %error, "a device is missing; no task that needs it is placed here");
     }
     if missing.is_empty() {
         info!("the host has all devices that it offers");

@@ -43,7 +43,7 @@ impl Reader {
                 let firewall = match dump().await {
                     Ok(dump) => Firewall::new(&dump),
                     Err(error) => {
-                        tracing::warn!(%error, "cannot read the host's firewall; its changes are missed");
+                        tracing::warn!(finding = "retry", %error, "cannot read the host's firewall; its changes are missed");
                         last.map_or_default(|(_, firewall)| firewall)
                     }
                 };

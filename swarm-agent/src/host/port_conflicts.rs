@@ -27,7 +27,7 @@ pub(crate) async fn follow(
     let sockets = match Sockets::open() {
         Ok(sockets) => sockets,
         Err(error) => {
-            warn!(%error, "cannot open a sock_diag socket; port conflicts on this host are not reported");
+            warn!(finding = "restart", %error, "cannot open a sock_diag socket; port conflicts on this host are not reported");
             return ports;
         }
     };

@@ -94,7 +94,7 @@ impl Announcer {
         ) {
             Ok(opened) => opened,
             Err(error) => {
-                return warn!(%error, "cannot follow the containers' multicast groups and floating addresses");
+                return warn!(finding = "restart", %error, "cannot follow the containers' multicast groups and floating addresses");
             }
         };
         let mut changes = self.watched.subscribe();
@@ -146,6 +146,7 @@ impl Announcer {
         if is_new && is_too_long {
             let limit = Announcements::LIMIT;
             warn!(
+                finding = "event",
                 limit,
                 "containers have more multicast groups or floating addresses than other nodes learn"
             );

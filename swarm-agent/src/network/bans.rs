@@ -137,7 +137,7 @@ impl Bans {
             error!(%error, "cannot save the swarm's bans: a restart without managers would lose them");
         }
         if let Err(error) = self.plane.enforce_bans().await {
-            error!(%error, "cannot program the swarm's bans");
+            error!(finding = "event", %error, "cannot program the swarm's bans");
         }
     }
 

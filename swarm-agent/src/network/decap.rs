@@ -45,7 +45,7 @@ impl Decapsulator {
         let mut activated = self.activate(&plane).await;
         loop {
             if let Err(error) = &activated {
-                warn!(%error, "cannot set up {DEVICE_NAME}; downloads through the routing mesh stall");
+                warn!(finding = "retry", %error, "cannot set up {DEVICE_NAME}; downloads through the routing mesh stall");
             }
             sleep(INTERVAL).await;
             if activated.is_err() || matches!(self.links.is_intact(&self.netlink).await, Ok(false))

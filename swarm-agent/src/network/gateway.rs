@@ -124,7 +124,7 @@ impl Keeper {
 
     async fn update_or_warn(&self, state: &mut State) {
         if let Err(error) = self.update(state).await {
-            warn!(%error, "cannot set up {GATEWAY_NAME}; the host and its standalone containers may not reach each other");
+            warn!(finding = "event", %error, "cannot set up {GATEWAY_NAME}; the host and its standalone containers may not reach each other");
         }
     }
 

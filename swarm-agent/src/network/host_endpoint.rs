@@ -167,7 +167,7 @@ impl Keeper {
         loop {
             match self.connect().await {
                 Ok(indexes) => return indexes,
-                Err(error) => warn!(%error, "{UNREACHABLE}"),
+                Err(error) => warn!(finding = "retry", %error, "{UNREACHABLE}"),
             }
             sleep(MAX_INTERVAL).await;
         }

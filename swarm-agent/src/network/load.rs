@@ -143,7 +143,7 @@ impl Network {
         };
         let made = Decapsulator::create(self.netlink.clone(), self.options.namespaces_dir(), links);
         let report = |error: &NetError| {
-            warn!(%error, "cannot create the namespace for decapsulation; a NIC with tunnel offload may corrupt downloads through the routing mesh");
+            warn!(finding = "restart", %error, "cannot create the namespace for decapsulation; a NIC with tunnel offload may corrupt downloads through the routing mesh");
         };
         made.await.inspect_err(report).ok()
     }

@@ -31,7 +31,7 @@ pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, adve
                 }
             }
             Err(error) => {
-                warn!(%error, "cannot subscribe to netlink events; changes of the host's interfaces are missed");
+                warn!(finding = "restart", %error, "cannot subscribe to netlink events; changes of the host's interfaces are missed");
             }
         }
         sleep(RETRY).await;
@@ -77,7 +77,7 @@ impl Watcher {
                 Ok(()) => timeout(REREAD, changes.next()).await.unwrap_or(true),
                 Err(DataPlaneError::Down) => return Err(DataPlaneError::Down),
                 Err(error) => {
-                    warn!(%error, "cannot update the data plane with the host's interfaces; retrying");
+                    warn!(finding = "retry", %error, "cannot update the data plane with the host's interfaces; retrying");
                     timeout(RETRY, changes.next()).await.unwrap_or(true)
                 }
             };

@@ -56,7 +56,9 @@ impl Wakes {
         async move {
             let (mut ring, signal) = match open(&bpffs, names::WAKES) {
                 Ok(opened) => opened,
-                Err(error) => return error!(%error, "this node's clients cannot wake a service"),
+                Err(error) => {
+                    return error!(finding = "restart", %error, "this node's clients cannot wake a service");
+                }
             };
             while let Ok(mut ready) = signal.readable().await {
                 for wake in &mut ring {

@@ -78,7 +78,7 @@ impl Network {
             if self.endpoints.lock().is_empty() {
                 problems.extend(self.unload(&mut slot).await);
             } else if let Err(error) = self.load_standalone(&mut slot).await {
-                error!(%error, "cannot load the data path; running containers keep that of the last agent");
+                error!(finding = "restart", %error, "cannot load the data path; running containers keep that of the last agent");
             }
         }
         // It is the only resolver of tasks that this agent does not know.

@@ -10,7 +10,7 @@ use crate::network::datapath::DataPlane;
 pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
     let made = vxlan::ensure(netlink, port).await;
     made.inspect_err(|error| {
-        warn!(%error, "cannot create the VXLAN device; bulk transfers between nodes are slower, and tunnels of tasks do not work");
+        warn!(finding = "restart", %error, "cannot create the VXLAN device; bulk transfers between nodes are slower, and tunnels of tasks do not work");
     })
     .ok()
 }
@@ -19,11 +19,11 @@ pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
 pub(crate) async fn activate(netlink: Netlink, plane: DataPlane, ifindex: u32) {
     if let Err(error) = plane.guard_tunnel(ifindex).await {
         // Whoever can send to the port through the loopback interface could spoof any address.
-        warn!(%error, "cannot attach the program to the VXLAN device; it stays down");
+        warn!(finding = "restart", %error, "cannot attach the program to the VXLAN device; it stays down");
         return;
     }
 
     if let Err(error) = vxlan::activate(&netlink).await {
-        warn!(%error, "cannot set the VXLAN device up; bulk transfers between nodes are slower");
+        warn!(finding = "restart", %error, "cannot set the VXLAN device up; bulk transfers between nodes are slower");
     }
 }

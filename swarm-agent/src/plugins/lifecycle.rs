@@ -146,7 +146,7 @@ impl ManagedPlugins {
                     return;
                 }
                 let log = plugin.log();
-                warn!(plugin = %name, ?code, log = %log.display(), "restarting a plugin that has exited");
+                warn!(finding = "retry", plugin = %name, ?code, log = %log.display(), "restarting a plugin that has exited");
                 if let Err(error) = plugins.start(&plugin).await {
                     warn!("{error}");
                 }

@@ -155,6 +155,7 @@ impl Store {
                     plugins.push(plugin);
                 }
                 Err(error) => warn!(
+                    finding = "restart",
                     %error, directory = %path.display(),
                     "cannot read a plugin, so it is left out; its files are kept"
                 ),

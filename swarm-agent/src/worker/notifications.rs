@@ -82,7 +82,7 @@ async fn exchange(
         }
     };
     if let Err(error) = served.await {
-        warn!(%error, port = PORT, "cannot serve the notification port; without managers, ended tasks keep getting connections");
+        warn!(finding = "retry", %error, port = PORT, "cannot serve the notification port; without managers, ended tasks keep getting connections");
     }
 }
 

@@ -92,7 +92,7 @@ async fn look(
     for id in watch.due(now) {
         let ports = idle_ports(host, inputs, &id).await;
         let ports = ports.inspect_err(
-            |error| warn!(%error, service = %id, "cannot list the sockets; the service stays awake"),
+            |error| warn!(finding = "retry", %error, service = %id, "cannot list the sockets; the service stays awake"),
         );
         looks.push((id, ports.ok().flatten()));
     }

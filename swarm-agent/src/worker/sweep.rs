@@ -76,7 +76,7 @@ async fn end(executor: &dyn Executor, stray: &Stray) {
     match ended {
         Ok(()) | Err(ExecutorError::NoSuchContainer { .. }) => {}
         Err(error) => {
-            warn!(container = %id, %error, "cannot end a stray container; the next sweep retries");
+            warn!(finding = "retry", container = %id, %error, "cannot end a stray container; the next sweep retries");
         }
     }
 }

@@ -5,6 +5,7 @@ mod health;
 mod host;
 mod identity;
 mod leaderless;
+mod logged;
 mod paths;
 #[cfg(test)]
 mod tests;
@@ -14,5 +15,6 @@ pub use health::{ProbeRecord, Space, full_disk, may_report_gone};
 pub use host::{DENIAL_WINDOW, bounded, denials, overdue_certificate};
 pub use identity::{duplicate, unauthenticated};
 pub use leaderless::{unavailable, without_leader};
+pub use logged::{LoggedWarnings, Sequel};
 pub use paths::{PathMonitor, Probe};
 pub use tunnels::TunnelMonitor;

@@ -44,7 +44,7 @@ impl DataPath {
             if let Err(error) = self.attach_nic(nic)
                 && links::interface_name(nic.ifindex).is_ok()
             {
-                tracing::warn!(%error, ifindex = nic.ifindex, "cannot attach the ingress program; tasks are unreachable through this interface");
+                tracing::warn!(finding = "event", %error, ifindex = nic.ifindex, "cannot attach the ingress program; tasks are unreachable through this interface");
             }
         }
         // A former agent may have used others.

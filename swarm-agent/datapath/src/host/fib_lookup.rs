@@ -24,7 +24,7 @@ pub fn enable_fib_lookup() {
         };
         if let Err(error) = enabled {
             let file = file.display();
-            tracing::warn!(%error, %file, "cannot enable forwarding on lo; outbound traffic of tasks uses one interface only");
+            tracing::warn!(finding = "retry", %error, %file, "cannot enable forwarding on lo; outbound traffic of tasks uses one interface only");
         }
     }
 }

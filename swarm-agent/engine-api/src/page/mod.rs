@@ -153,7 +153,7 @@ impl Page for Switch {
         let mut is_reported = false;
         while let Err(error) = self.port(api).await.map(drop) {
             if !std::mem::replace(&mut is_reported, true) {
-                warn!(%error, "cannot turn the web page on again; retrying");
+                warn!(finding = "event", %error, "cannot turn the web page on again; retrying");
             }
             tokio::time::sleep(REOPEN_PERIOD).await;
         }

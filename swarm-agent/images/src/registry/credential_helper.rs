@@ -36,7 +36,7 @@ pub async fn credentials_after(
         Ok(Some(credentials)) => return Ok(credentials),
         Ok(None) => {}
         Err(error) => {
-            tracing::warn!(registry, %error, "cannot get the node's credentials");
+            tracing::warn!(finding = "event", registry, %error, "cannot get the node's credentials");
             if let PullFailure::Unauthorized { reason, .. } = &mut failure {
                 let first = reason.take().map_or_default(|it| it + ", and ");
                 *reason = Some(format!(

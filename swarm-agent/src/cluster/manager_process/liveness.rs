@@ -65,7 +65,10 @@ pub(super) async fn until_hung(socket: &Path, certificates: &Path) {
         if matches!(is_key_sealed(certificates), Ok(false)) {
             return;
         }
-        warn!("the manager has not replied for a minute; kill its process, then unlock it");
+        warn!(
+            finding = "retry",
+            "the manager has not replied for a minute; kill its process, then unlock it"
+        );
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) async fn keep_rotating(path: &Path) -> Infallible {
     loop {
         let log = path.to_owned();
         if let Ok(Err(error)) = spawn_blocking(move || rotate(&log, LIMIT_BYTES)).await {
-            warn!(path = %path.display(), %error, "cannot rotate the manager's log; it keeps growing");
+            warn!(finding = "retry", path = %path.display(), %error, "cannot rotate the manager's log; it keeps growing");
         }
         sleep(CHECK_PERIOD).await;
     }

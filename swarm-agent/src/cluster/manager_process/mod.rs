@@ -350,7 +350,8 @@ async fn supervise(
         }
         let started = command.spawn();
         let failure = started.as_ref().err();
-        let failure = failure.inspect(|error| warn!(%error, "cannot restart the manager"));
+        let failure =
+            failure.inspect(|error| warn!(finding = "retry", %error, "cannot restart the manager"));
         error.send_replace(failure.map_or_default(ToString::to_string));
         running = started.ok();
     }

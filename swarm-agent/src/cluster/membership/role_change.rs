@@ -46,7 +46,7 @@ impl Member {
                     desired.recv().await
                 }
                 Err(error) => {
-                    warn!(%error, ?wanted, "cannot change the node's role; retrying");
+                    warn!(finding = "retry", %error, ?wanted, "cannot change the node's role; retrying");
                     let newer = timeout(pauses.pause(), desired.recv()).await;
                     newer.unwrap_or(Some(wanted))
                 }

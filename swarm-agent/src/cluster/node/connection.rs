@@ -166,13 +166,14 @@ impl Connection {
     }
 }
 
-/// Keeps the findings about the certificate and the name servers up to date.
+/// Keeps the findings about the certificate, the name servers and the log up to date.
 async fn refresh_findings(findings: Findings, identity: Arc<Identity>) {
     loop {
         let overdue = overdue_certificate(identity.this_node().validity(), now());
         findings.update(|found| {
             found.certificate_expires = overdue;
             found.dead_name_servers = swarm_agent_net::dns::dead_name_servers();
+            found.logged = crate::logging::findings::faults();
         });
         sleep(CHECK_PERIOD).await;
     }

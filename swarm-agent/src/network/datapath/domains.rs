@@ -236,7 +236,7 @@ impl EgressPolicy for Domains {
         };
         let evicted = evict();
         if let Err(GrantError::Store(error)) = &evicted {
-            warn!(%error, "cannot evict answers of rules by DNS name; new lookups fail");
+            warn!(finding = "event", %error, "cannot evict answers of rules by DNS name; new lookups fail");
         }
         evicted.is_ok()
     }

@@ -135,7 +135,7 @@ impl Plane {
     fn adopt(&mut self, known: BTreeMap<Owner, Attached>) {
         for (owner, interfaces) in known {
             if let Err(error) = self.attach(owner, interfaces) {
-                warn!(%error, "cannot attach the program to a running container; it has no network");
+                warn!(finding = "event", %error, "cannot attach the program to a running container; it has no network");
             }
         }
     }
@@ -225,7 +225,7 @@ impl Plane {
         match chore {
             MaintenanceJob::SweepFlows => {
                 if let Err(error) = self.datapath.sweep_flows() {
-                    warn!(%error, "cannot sweep the conntrack maps; expired entries stay");
+                    warn!(finding = "retry", %error, "cannot sweep the conntrack maps; expired entries stay");
                 }
                 if let Err(error) = self.datapath.end_abandoned_watch() {
                     warn!(%error, "cannot turn off an abandoned trace; the programs keep writing events");
@@ -233,7 +233,7 @@ impl Plane {
                 if self.has_grants
                     && let Err(error) = self.domains.sweep()
                 {
-                    warn!(%error, "cannot sweep the grants of rules by DNS name; expired ones stay");
+                    warn!(finding = "retry", %error, "cannot sweep the grants of rules by DNS name; expired ones stay");
                 }
                 self.keep_bans(); // and the warnings
             }
@@ -243,7 +243,9 @@ impl Plane {
             MaintenanceJob::Verify => match self.compare() {
                 Ok(report) => report_repairs(&report),
                 Err(DataPlaneError::NothingAssigned) => {}
-                Err(error) => warn!(%error, "cannot verify the data path's maps"),
+                Err(error) => {
+                    warn!(finding = "retry", %error, "cannot verify the data path's maps")
+                }
             },
         }
     }
@@ -386,7 +388,7 @@ impl Plane {
             .send_if_modified(|known| std::mem::replace(known, reported.clone()) != *reported);
         let applied = self.program().map_err(|error| kernel(&error));
         if let Err(problem) = &applied {
-            error!(error = %problem, "cannot program the data path");
+            error!(finding = "retry", error = %problem, "cannot program the data path");
         }
         for reply in waiting {
             respond(reply, applied.clone());

@@ -89,7 +89,7 @@ impl Standby {
             .inspect_err(|error| warn!(%error, "cannot fetch the resolvers' sockets; some queries may be lost"))
             .unwrap_or_default();
         let process = spawn(options)
-            .inspect_err(|error| warn!(%error, "cannot start the standby resolver; tasks resolve no names while no agent runs"));
+            .inspect_err(|error| warn!(finding = "restart", %error, "cannot start the standby resolver; tasks resolve no names while no agent runs"));
         let standby = Self::with_process(&options.run_dir, process.ok());
         for (namespace, [udp, tcp]) in &inherited {
             standby.pass(namespace, &[udp.as_fd(), tcp.as_fd()]);

@@ -119,7 +119,7 @@ pub(super) fn client(entry: &Entry, record: &Record) -> Client {
         name: record.name.clone(),
         has_net_admin: spec.has_net_admin() || record.request.host_config.privileged,
         allowed: allow_lists(entry).unwrap_or_else(|error| {
-            warn!(container = record.name, %error, "cannot read an allow-list; the container's published ports are closed until it is recreated with a valid one");
+            warn!(finding = "event", container = record.name, %error, "cannot read an allow-list; the container's published ports are closed until it is recreated with a valid one");
             Rules::closed()
         }),
         spec,

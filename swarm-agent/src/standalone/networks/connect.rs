@@ -133,11 +133,11 @@ impl Networks {
         for endpoint in endpoints {
             let container = endpoint.spec.owner.name().to_owned();
             if let Err(error) = self.network.adopt(endpoint).await {
-                error!(container, %error, "cannot take over the network of a running container");
+                error!(finding = "restart", container, %error, "cannot take over the network of a running container");
             }
         }
         if let Err(error) = self.network.adopt_gateway().await {
-            error!(%error, "cannot set up the gateway of the local networks");
+            error!(finding = "restart", %error, "cannot set up the gateway of the local networks");
         }
     }
 

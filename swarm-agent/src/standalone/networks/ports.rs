@@ -66,7 +66,7 @@ impl Port {
     /// The port of a container that an earlier agent has connected.
     pub(super) fn restore(bound: BoundPort) -> Self {
         Self::bind(bound).unwrap_or_else(|error| {
-            warn!(port = bound.host_port, %error, "cannot reserve a container's port again; a process that binds it gets its clients");
+            warn!(finding = "restart", port = bound.host_port, %error, "cannot reserve a container's port again; a process that binds it gets its clients");
             Self {
                 bound,
                 _socket: None,

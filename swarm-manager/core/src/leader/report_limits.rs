@@ -117,6 +117,10 @@ fn findings(found: &mut HostFindings) {
         sanitize(&mut disk.path);
         sanitize(&mut disk.error);
     }
+    found.logged.truncate(HostFindings::MAX);
+    for fault in &mut found.logged {
+        sanitize(&mut fault.text);
+    }
     sanitize(&mut found.containerd_error);
     sanitize(&mut found.start_error);
 }

@@ -43,6 +43,9 @@ pub struct HostFindings {
     pub ingress: Vec<crate::types::AddressReport>,
     /// The host's routes, as [`crate::host_routes::summarise`] leaves them.
     pub routes: Vec<crate::types::Subnet>,
+    /// The warnings of the agent's log that need an operator.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub logged: Vec<LoggedFault>,
     /// The warnings, accessed through [`super::NodeDescription::conditions`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<crate::types::Condition>,
@@ -80,6 +83,16 @@ pub struct PathFault {
     /// Whether only those of the full MTU are lost.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub is_narrow: bool,
+}
+
+/// A warning of the agent's log that needs an operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LoggedFault {
+    /// The message with its fields, which can name a user's files and hosts.
+    pub text: String,
+    /// Whether the agent tries again only after a restart.
+    pub needs_restart: bool,
 }
 
 /// Connections that a policy denies.

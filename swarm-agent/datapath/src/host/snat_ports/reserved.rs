@@ -71,7 +71,7 @@ impl Reserved {
         match self.write() {
             Ok(()) => self.is_stale = false,
             Err(error) => {
-                tracing::warn!(%error, file = RESERVED, "cannot reserve the SNAT ports and the published ports");
+                tracing::warn!(finding = "retry", %error, file = RESERVED, "cannot reserve the SNAT ports and the published ports");
             }
         }
     }

@@ -26,7 +26,7 @@ impl ImageStore {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if let Err(error) = self.collect_garbage(time::now(), &used_images).await {
-                tracing::warn!(%error, "cannot garbage-collect unused images");
+                tracing::warn!(finding = "retry", %error, "cannot garbage-collect unused images");
             }
         }
     }

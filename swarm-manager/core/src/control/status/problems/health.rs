@@ -5,7 +5,7 @@ use alloc::{format, string::String, vec::Vec};
 use swarm_model::{
     requests::{Advice, Problem, ProblemKind, node_argument, port_conflicts::name},
     store::Store,
-    types::{FullDisk, HostFindings, Node},
+    types::{FullDisk, HostFindings, LoggedFault, Node},
 };
 
 use super::{is_ready, services::with_error_of, subject};
@@ -24,7 +24,29 @@ pub(super) fn problems(store: &Store, node: &Node) -> Vec<Problem> {
     };
     let found = &description.findings;
     let sickness = reported_sickness(node, found).or_else(|| failed_starts(store, node));
-    found.disks.iter().map(full).chain(sickness).collect()
+    // A sick host explains most warnings.
+    let logged = found.logged.iter().filter(|_| !found.show_sickness());
+    let logged = logged.map(|fault| of_log(node, fault));
+    found
+        .disks
+        .iter()
+        .map(full)
+        .chain(sickness)
+        .chain(logged)
+        .collect()
+}
+
+fn of_log(node: &Node, fault: &LoggedFault) -> Problem {
+    let remedy = if fault.needs_restart {
+        "systemctl restart swarm-agent   # on {}, once the cause is gone"
+    } else {
+        "journalctl -u swarm-agent -p warning -n 20   # on {}"
+    };
+    let problem = Problem::new(ProblemKind::NodeWarning, subject(node), "its agent warns");
+    Problem {
+        cause: fault.text.clone(),
+        ..problem.then(Advice::new(remedy, [name(node)]))
+    }
 }
 
 /// Stands in every state of a node that loses its session again and again.

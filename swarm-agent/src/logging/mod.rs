@@ -1,5 +1,7 @@
 //! The agent's own log, on standard error.
 
+pub(crate) mod findings;
+
 use std::{
     collections::VecDeque,
     env, fmt,
@@ -11,9 +13,11 @@ use parking_lot::Mutex;
 use swarm_agent_engine_api::AUDIT_TARGET;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{
-    EnvFilter,
+    EnvFilter, Layer as _,
     fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields, format::Writer},
+    layer::SubscriberExt as _,
     registry::LookupSpan,
+    util::SubscriberInitExt as _,
 };
 
 /// The end of the log, for bug reports. Stays empty if the journal has the log.
@@ -31,19 +35,24 @@ pub(crate) fn start(filter: &str) {
         let always = format!("{AUDIT_TARGET}=info,{FATAL_TARGET}=error");
         EnvFilter::try_new(format!("{UAPI_TARGET}=error,{filter},{always}"))
     };
-    let output = tracing_subscriber::fmt()
+    let output = tracing_subscriber::fmt::layer()
         // It would panic when standard error is a file on a full disk.
         .log_internal_errors(false)
-        .with_env_filter(parse(filter).unwrap_or_else(|_| EnvFilter::new("info")))
         .with_writer(|| Tee);
-    if io::stderr().is_terminal() {
-        output.init(); // heeds NO_COLOR
+    let output = if io::stderr().is_terminal() {
+        output.boxed() // heeds NO_COLOR
     } else if goes_to_journal() {
         let output = output.with_writer(io::stderr);
-        output.with_ansi(false).event_format(Journal).init();
+        output.with_ansi(false).event_format(Journal).boxed()
     } else {
-        output.with_ansi(false).init();
-    }
+        output.with_ansi(false).boxed()
+    };
+
+    let filter = parse(filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    tracing_subscriber::registry()
+        .with(output.with_filter(filter))
+        .with(findings::layer())
+        .init();
 }
 
 /// The last lines that this process has logged.
