@@ -234,7 +234,8 @@ impl Provider {
             Some(SecondAddress::Anchor) => [
                 format!(
                     "ip route add {anchor} dev public
-                    nft add rule ip provider inbound ip daddr {second} dnat to {anchor}"
+                    nft add rule ip provider inbound ip daddr {second} dnat to {anchor}
+                    nft add rule ip provider outbound ip saddr {public} ct status dnat snat to {second}"
                 ),
                 format!("ip addr add {anchor}/16 dev eth1"),
             ],
