@@ -118,6 +118,9 @@ pub(crate) fn name_table(names: TaskNames) -> NameTable {
         is_confined: names.is_confined,
         service: names.service.map_or_default(|it| it.to_string()),
         search: names.search,
+        subnets: (names.subnets.into_iter())
+            .map(|(name, subnet)| (name, subnet.into()))
+            .collect(),
     }
 }
 

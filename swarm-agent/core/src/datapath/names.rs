@@ -38,6 +38,8 @@ pub struct TaskNames {
     pub service: Option<ServiceId>,
     /// Its `--dns-search` domains.
     pub search: Vec<String>,
+    /// The subnets of its overlay networks, by their names.
+    pub subnets: BTreeMap<String, types::Subnet>,
 }
 
 /// The names on one network of a task.
@@ -73,6 +75,12 @@ pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> 
                 found.preferred.insert(name.clone(), addresses.clone());
             }
             all.names.insert(name, addresses);
+        }
+        if let Some(allocation) = network
+            .allocation
+            .filter(|_| !network.spec.driver.bypasses_data_path())
+        {
+            found.subnets.insert(all.network.clone(), allocation.subnet);
         }
         found.networks.push(all);
     }

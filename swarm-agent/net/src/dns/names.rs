@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ipnet::IpNet;
 use parking_lot::{RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,8 @@ pub trait Names: Send + Sync + 'static {
     fn service(&self) -> String;
     /// The task's `--dns-search` domains.
     fn search(&self) -> Vec<String>;
+    /// The task's overlay network whose subnet has this address, if no task or service has it.
+    fn network_hiding(&self, address: IpAddr) -> Option<String>;
 }
 
 /// The names on one network.
@@ -55,6 +58,9 @@ pub struct NameTable {
     /// See [`Names::search`].
     #[serde(default)]
     pub search: Vec<String>,
+    /// The subnets of the task's overlay networks, by their names. The standby resolver needs none.
+    #[serde(skip)]
+    pub subnets: BTreeMap<String, IpNet>,
 }
 
 /// A table of names that can be changed while resolvers read it.
@@ -111,6 +117,14 @@ impl Names for NameTable {
 
     fn search(&self) -> Vec<String> {
         self.search.clone()
+    }
+
+    fn network_hiding(&self, address: IpAddr) -> Option<String> {
+        let (network, _) = self
+            .subnets
+            .iter()
+            .find(|(_, subnet)| subnet.contains(&address))?;
+        self.name_of(address).is_none().then(|| network.clone())
     }
 }
 
@@ -169,6 +183,10 @@ impl Names for SharedNames {
 
     fn search(&self) -> Vec<String> {
         self.read().search()
+    }
+
+    fn network_hiding(&self, address: IpAddr) -> Option<String> {
+        self.read().network_hiding(address)
     }
 }
 

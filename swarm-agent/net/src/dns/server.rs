@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hickory_proto::op::ResponseCode;
+use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::Name;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{Mutex, Semaphore};
@@ -61,6 +61,8 @@ struct Service {
     policy: Arc<dyn EgressPolicy>,
     /// Held during an eviction, so that a flood of lookups occupies one thread.
     evicting: Mutex<()>,
+    /// The time of the last warning about an answer inside the task's own subnets.
+    warned_of_hidden: parking_lot::Mutex<Option<Instant>>,
     /// Once it is cancelled, no further query is read.
     draining: CancellationToken,
 }
@@ -81,6 +83,7 @@ impl Resolver {
             upstreams: Upstreams::new(servers, namespace),
             policy,
             evicting: Mutex::default(),
+            warned_of_hidden: parking_lot::Mutex::default(),
             draining: draining.clone(),
         });
         let mut loops = JoinSet::new();
@@ -147,6 +150,9 @@ impl Service {
         }
         let forwarded = cookie::strip(request);
         let reply = self.upstreams.query(&forwarded, transport).await;
+        if let Some(reply) = &reply {
+            self.report_hidden_answer(reply);
+        }
         // The first rule may have come while the query was under way.
         let name = name
             .or_else(|| (self.policy.applies_to(&service)).then(|| egress::question(request))?);
@@ -156,6 +162,28 @@ impl Service {
                 Decision::Reply(reply)
             }
             _ => refuse(request, ResponseCode::ServFail),
+        }
+    }
+
+    /// Warns if a name leads to a machine that one of the task's networks hides from it.
+    fn report_hidden_answer(&self, reply: &[u8]) {
+        let answers = Message::from_vec(reply).map_or_default(|message| message.answers);
+        let hidden = answers.iter().find_map(|record| {
+            let address = record.data.ip_addr()?;
+            Some((&record.name, address, self.names.network_hiding(address)?))
+        });
+        let Some((name, address, network)) = hidden else {
+            return;
+        };
+
+        let mut warned = self.warned_of_hidden.lock();
+        if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *warned = Some(Instant::now());
+            tracing::warn!(
+                finding = "event",
+                "tasks cannot reach {}, because the subnet of their network {network} contains its address {address}; create the network again with another --subnet",
+                egress::text(name)
+            );
         }
     }
 
