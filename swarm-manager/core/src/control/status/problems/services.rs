@@ -110,6 +110,15 @@ fn last_failure<'a>(slot: &[&'a Task]) -> Option<&'a Task> {
     ends.contains(&last.status.state).then_some(last)
 }
 
+/// When a slot began to wait for this task. Its predecessors may have been replaced before they
+/// started, as on a node that flaps.
+fn empty_since(slot: &[&Task], waiting: &Task) -> Timestamp {
+    let is_attempt =
+        |task: &&&Task| task.started.is_none() && task.spec_version == waiting.spec_version;
+    let first = slot.iter().take_while(is_attempt).last();
+    first.map_or(waiting.meta.created_at, |task| task.meta.created_at)
+}
+
 /// The warning of a task that does not listen on its only target port. Of several ports, some are
 /// often unused.
 fn closed_port(task: &Task) -> Option<String> {
@@ -238,7 +247,7 @@ impl Review<'_> {
     /// The problem with the most telling cause that one of its empty slots has.
     fn explained(&self, problem: Problem, empty: &[&Slot<'_>]) -> Option<Problem> {
         let all = empty.iter().flat_map(|slot| slot.iter().copied());
-        let mut waiting = all.filter(|task| is_live(task));
+        let waiting = all.filter(|task| is_live(task));
         let stuck = waiting.clone().find(|task| self.is_stuck(task));
         let failures = empty.iter().filter_map(|slot| last_failure(slot));
         let failures = failures.filter(|it| it.meta.updated_at >= self.service.woken_at());
@@ -251,9 +260,15 @@ impl Review<'_> {
                 Problem { since, ..problem }.because(format!("node {} is down", name(node))),
             );
         }
-        let is_late =
-            |task: &&Task| task.early_ends > 0 || self.now.since(task.meta.created_at) >= GRACE;
-        let late = waiting.find(is_late)?;
+        let late = empty.iter().find_map(|slot| {
+            let is_late = |task: &&Task| {
+                task.early_ends > 0 || self.now.since(empty_since(slot, task)) >= GRACE
+            };
+            slot.iter()
+                .copied()
+                .filter(|task| is_live(task))
+                .find(is_late)
+        })?;
         let state = format!("{:?}", late.status.state).to_lowercase();
         let cause = format!("task {} is still {state}", late.name());
         Some(with_error_of(problem, late).because(cause))

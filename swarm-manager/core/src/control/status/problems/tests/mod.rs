@@ -108,6 +108,10 @@ fn missing_replicas_have_the_cause_of_their_slot_and_a_rollout_is_no_problem() {
             [task(2, 40, Preparing, "")].to_vec(),
             Some("task web.2 is still preparing"),
         ),
+        (
+            [task(2, 30, Shutdown, ""), task(2, 99, Preparing, "")].to_vec(),
+            Some("task web.2 is still preparing"),
+        ),
     ] {
         let first = [task(1, 1, Failed, "replaced"), task(1, 2, Running, "")];
         let tasks = first.into_iter().chain(second).collect();
