@@ -99,6 +99,11 @@ impl Provider {
         reserved_ports: &[],
     };
 
+    /// Whether hosts have two NICs, between whose addresses `swarm init` does not choose.
+    pub const fn has_public_nic(self) -> bool {
+        matches!(self.uplink, Uplink::Nic { .. })
+    }
+
     /// The address that the internet sees for a host.
     pub const fn public_address(host: &Host) -> Ipv4Addr {
         Ipv4Addr::new(203, 0, 113, host.ip().octets()[3])

@@ -175,8 +175,16 @@ pub(crate) fn walk_through(provider: Option<Provider>) -> anyhow::Result<()> {
     };
     // The first chapter has a host of its own, because most commands only wait.
     let (alone, together) = STORY.split_once("\n# Three hosts").unwrap();
+    let mut alone = alone.to_owned();
+    if provider.is_some_and(Provider::has_public_nic) {
+        // Docker asks for the address too.
+        alone = alone.replace(
+            "swarm init\n",
+            "swarm init --advertise-addr <ip-of-host4>\n",
+        );
+    }
     thread::scope(|scope| {
-        let first = scope.spawn(|| follow(&stage, alone));
+        let first = scope.spawn(|| follow(&stage, &alone));
         follow(&stage, together);
         first
             .join()
