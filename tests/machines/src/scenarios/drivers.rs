@@ -1,5 +1,5 @@
-//! XDP in real drivers. The worker gets one NIC after the other, and forwards the client's
-//! connections to an echo server on the manager.
+//! The data path on real drivers. The worker gets one NIC after the other, a bond and a VLAN, and
+//! forwards the client's connections to an echo server on the manager: with tc, and then with XDP.
 
 use std::{
     io::{Read as _, Write as _},
@@ -10,7 +10,10 @@ use std::{
 
 use anyhow::{Context as _, anyhow, ensure};
 
-use super::hook::{self, Forwarded, XDP_MODE};
+use super::{
+    hook::{self, Forwarded, XDP_MODE},
+    uplink,
+};
 use crate::{
     machine::{Machine, NICS},
     report::{Aborted, note},
@@ -29,25 +32,81 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) fn run(run: &Run, swarm: &mut Swarm) -> Result<(), Aborted> {
     let report = &run.report;
-    report.step("an echo server starts, and the worker gets XDP", || {
+    report.step("an echo server starts, and the worker has tc", || {
         let flags = format!(
             "--name echo --constraint node.role==manager --publish {PORT}:7 --stop-grace-period 1s"
         );
         swarm.create_service(&flags, "nc -ll -p 7 -e /bin/cat")?;
-        hook::set(&swarm.worker, "xdp")?;
+        swarm.worker.prints(XDP_MODE, "")?;
         swarm.until_tasks(run, MANUAL_TASKS + 1)
     })?;
     for (driver, _) in NICS {
-        report.step(&format!("{driver}: the worker changes its NIC"), || {
-            // The next scenario boots a machine that was left unreachable.
-            let changed = swarm.worker.use_nic(driver);
-            changed.or_else(|error| swarm.worker.cut_power().and(Err(error)))
+        rewire(run, swarm, &format!("the worker gets {driver}"), |worker| {
+            worker.use_nic(driver)
         })?;
+        check_tc(run, swarm, driver);
+    }
+
+    rewire(run, swarm, "the worker gets a bond", |worker| {
+        uplink::add_bond(run, worker)
+    })?;
+    check_tc(run, swarm, "bond");
+    rewire(run, swarm, "the bond is removed", |worker| {
+        uplink::remove_bond(run, worker)
+    })?;
+
+    let both = [&swarm.manager, &swarm.worker];
+    report.step("the machines get a VLAN", || uplink::add_vlan(both))?;
+    check_tc(run, swarm, "VLAN");
+    report.step("the VLAN has carried the echoes", || {
+        uplink::remove_vlan(both, LONG.0 * LONG.1)
+    })?;
+
+    report.step("the worker gets XDP", || hook::set(&swarm.worker, "xdp"))?;
+    for (driver, _) in NICS {
+        rewire(
+            run,
+            swarm,
+            &format!("the worker gets {driver} for XDP"),
+            |worker| worker.use_nic(driver),
+        )?;
         check_driver(run, &swarm.worker, driver);
     }
     report.step("the worker returns to tc", || {
         hook::set(&swarm.worker, "tc")
     })
+}
+
+/// Changes the worker's network. The next scenario boots a machine that was left unreachable.
+fn rewire(
+    run: &Run,
+    swarm: &mut Swarm,
+    name: &str,
+    change: impl FnOnce(&Machine) -> anyhow::Result<()>,
+) -> Result<(), Aborted> {
+    run.report.step(name, || {
+        change(&swarm.worker).or_else(|error| swarm.worker.cut_power().and(Err(error)))
+    })
+}
+
+/// The default programs, with the offloads that the driver turns on.
+fn check_tc(run: &Run, swarm: &Swarm, interface: &str) {
+    const OFFLOADS: &str = "ethtool -k eth0 | grep -cE '^(tx-checksumming|tcp-segmentation-offload|generic-receive-offload): on'";
+    let name = |text| format!("{interface}: {text}");
+    run.report
+        .check(&name("tc forwards full-size frames with offloads"), || {
+            swarm.worker.prints(OFFLOADS, "3")?;
+            let mut stream = run.until("an echo", || connect(run, &swarm.worker))?;
+            let (forwarded, payload) = echo_long(&swarm.worker, &mut stream)?;
+            ensure!(
+                forwarded.tc_requests.bytes >= payload,
+                "tc has not forwarded {payload} bytes"
+            );
+            Ok(())
+        });
+    run.report.check(&name("the network test passes"), || {
+        swarm.manager.sh("swarm-manager network test").map(drop)
+    });
 }
 
 fn check_driver(run: &Run, machine: &Machine, driver: &str) {
@@ -92,13 +151,18 @@ fn echo(stream: &mut TcpStream, length: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The segments are as long as the task's MSS allows, which fills a frame with VXLAN.
-fn full_size(machine: &Machine, stream: &mut TcpStream) -> anyhow::Result<()> {
+/// The segments are as long as the task's MSS allows, which fills a frame with VXLAN. Also returns
+/// the bytes that were sent.
+fn echo_long(machine: &Machine, stream: &mut TcpStream) -> anyhow::Result<(Forwarded, u64)> {
     let (length, times) = LONG;
     let echoes = || (0..times).try_for_each(|_| echo(stream, length));
     let (forwarded, ()) = Forwarded::during(machine, echoes)?;
     note(&format!("{forwarded:?}"));
-    let payload = u64::try_from(length * times)?;
+    Ok((forwarded, u64::try_from(length * times)?))
+}
+
+fn full_size(machine: &Machine, stream: &mut TcpStream) -> anyhow::Result<()> {
+    let (forwarded, payload) = echo_long(machine, stream)?;
     ensure!(
         forwarded.xdp_requests.bytes >= payload && forwarded.xdp_replies.bytes >= payload,
         "XDP has not forwarded {payload} bytes each way"

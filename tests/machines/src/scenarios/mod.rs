@@ -15,6 +15,7 @@ mod ipvlan;
 mod power;
 mod removal;
 mod upgrade;
+mod uplink;
 
 use anyhow::Context as _;
 use clap::ValueEnum;
@@ -39,7 +40,7 @@ pub(crate) enum Scenario {
     PowerOff,
     /// A power cut of both machines just after a task's start
     PowerCut,
-    /// XDP in the drivers igb, vmxnet3 and `virtio_net`
+    /// tc and XDP on the drivers igb, vmxnet3 and `virtio_net`; a bond and a VLAN
     Drivers,
     /// A backup, restored on a new machine with another address
     Backup,
