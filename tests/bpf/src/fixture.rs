@@ -1,7 +1,7 @@
 //! The programs, loaded but attached nowhere: runs one packet and reads verdict, bytes and
 //! counters.
 
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
@@ -9,6 +9,8 @@ use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
 use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
+use aya_obj::generated::{BPF_F_TEST_SKB_CHECKSUM_COMPLETE, bpf_attr, bpf_cmd};
+use nix::{errno::Errno, libc};
 use swarm_abi::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_abi::config::{CONFIG_GLOBAL, Config};
 use swarm_abi::conntrack::table;
@@ -47,6 +49,11 @@ pub const CGROUP: [&str; 8] = [
 
 /// Index of `lo`, which every network namespace has.
 const LOOPBACK: u32 = 1;
+
+/// The beginning of a `struct __sk_buff`, which ends with this `ifindex`.
+fn context_on(ifindex: u32) -> Vec<u8> {
+    [&[0; 40][..], &ifindex.to_ne_bytes()].concat()
+}
 
 /// Loaded programs with their own maps.
 #[derive(Debug)]
@@ -291,10 +298,7 @@ impl Fixture {
 
     /// The same on an interface of the calling thread's network namespace.
     pub fn pass_on(&mut self, name: &str, ifindex: u32, packet: &[u8]) -> Result<(i32, Vec<u8>)> {
-        /// Offset and end of `ifindex` in the kernel's `struct __sk_buff`.
-        const IFINDEX: std::ops::Range<usize> = 40..44;
-        let mut context = [0; IFINDEX.end];
-        context[IFINDEX].copy_from_slice(&ifindex.to_ne_bytes());
+        let context = context_on(ifindex);
         let mut out = vec![0_u8; packet.len() + 256];
         let program: &mut SchedClassifier = self.program(name)?.try_into()?;
         let result = program.test_run(TestRunOptions {
@@ -307,7 +311,35 @@ impl Fixture {
         Ok((result.return_value.cast_signed(), out))
     }
 
-    /// The same, with what was counted.
+    /// The same for a frame whose NIC has summed it up (`CHECKSUM_COMPLETE`), from Linux 6.11 on. The
+    /// kernel fails the run with `EBADMSG` if that sum does not fit the packet afterwards.
+    #[expect(unsafe_code, reason = "aya has no way to set this flag")]
+    pub fn pass_summed(
+        &mut self,
+        name: &str,
+        ifindex: u32,
+        packet: &[u8],
+    ) -> Result<(i32, Vec<u8>)> {
+        let (context, mut out) = (context_on(ifindex), vec![0_u8; packet.len() + 256]);
+        // SAFETY: a struct of integers.
+        let mut test = unsafe { std::mem::zeroed::<bpf_attr>().test };
+        test.prog_fd = self.program(name)?.fd()?.as_fd().as_raw_fd().try_into()?;
+        test.flags = BPF_F_TEST_SKB_CHECKSUM_COMPLETE;
+        test.data_in = packet.as_ptr() as u64;
+        test.data_size_in = packet.len().try_into()?;
+        test.data_out = out.as_mut_ptr() as u64;
+        test.data_size_out = out.len().try_into()?;
+        test.ctx_in = context.as_ptr() as u64;
+        test.ctx_size_in = context.len().try_into()?;
+
+        let (command, size) = (bpf_cmd::BPF_PROG_TEST_RUN as u32, size_of_val(&test));
+        // SAFETY: the buffers are as long as said, and live until the call has ended.
+        Errno::result(unsafe { libc::syscall(libc::SYS_bpf, command, &raw mut test, size) })?;
+        out.truncate(test.data_size_out.try_into()?);
+        Ok((test.retval.cast_signed(), out))
+    }
+
+    /// [`Self::pass`], with what was counted.
     pub fn run(&mut self, name: &str, packet: &[u8]) -> Result<Outcome> {
         let before = (self.verdicts()?, self.drops()?);
         let (action, packet) = self.pass(name, packet)?;

@@ -1,10 +1,13 @@
 //! The kernel and the host run the same programs: the same packets in the same order give the same
-//! results, bytes, counters and flows.
+//! results, bytes, counters and flows. What the underlay delivers to a task also keeps a right
+//! `CHECKSUM_COMPLETE`.
 
+use aya::util::KernelVersion;
 use nix::sched::{CloneFlags, unshare};
 
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{Evictions, Flow, names};
+use swarm_abi::verdict::Program;
 use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::ip;
 use swarm_tests_bpf::packet::diff;
@@ -18,6 +21,8 @@ const PACKETS: usize = 30_000;
 /// Few enough to be over in a fraction of a second: UDP flows become streams after two, and
 /// the kernel has its own clock.
 const STEPS: u32 = 2_000;
+/// The first kernel whose test runs check `CHECKSUM_COMPLETE`.
+const CHECKS_SUMS: KernelVersion = KernelVersion::new(6, 11, 0);
 
 #[test]
 fn the_same_packets_have_the_same_fate_in_the_kernel_and_on_the_host() {
@@ -46,15 +51,25 @@ fn compare(seed: u64) -> usize {
     let mut kernel = Fixture::load(&host.config()).unwrap();
     cluster::fill(0, &mut kernel).unwrap();
     setup.fill(0, &mut kernel).unwrap();
-    let mut packets = 0;
+    let checks_sums = KernelVersion::current().unwrap() >= CHECKS_SUMS;
+    let (mut packets, mut summed) = (0, 0);
     for (at, event) in events.iter().enumerate() {
         match event {
             Event::Table(service, backends) => {
                 world::table(&mut kernel, *service, backends).unwrap();
             }
             Event::Packet(program, frame, expected) => {
-                let passed = kernel.pass_on(program.text(), frame.ifindex, &frame.bytes);
-                let (action, bytes) = passed.unwrap();
+                let is_delivered = *program == Program::UnderlayIngress
+                    && matches!(expected.redirect, Some(cluster::Redirect::Peer(_)));
+                let passed = if checks_sums && is_delivered {
+                    summed += 1;
+                    kernel.pass_summed(program.text(), frame.ifindex, &frame.bytes)
+                } else {
+                    kernel.pass_on(program.text(), frame.ifindex, &frame.bytes)
+                };
+                let (action, bytes) = passed.unwrap_or_else(|error| {
+                    panic!("seed {seed}, event {at}: {error}: {:02x?}", frame.bytes)
+                });
                 assert!(
                     action == expected.action && bytes == expected.bytes,
                     "seed {seed}, event {at}, {program}: {action} in the kernel, {} on the host: kernel | host\n{}",
@@ -65,6 +80,8 @@ fn compare(seed: u64) -> usize {
             }
         }
     }
+    assert!(summed > 0 || !checks_sums, "seed {seed} delivers nothing");
+
     let counted = host.counted();
     let packets_of = |(_, packets): (_, u64)| packets;
     let verdicts: Vec<_> = kernel

@@ -10,7 +10,7 @@ use swarm_abi::mac;
 use swarm_abi::maps::INGRESS_VNI;
 use swarm_abi::verdict::{Program, Verdict, counter_index};
 use swarm_fake_kernel::bindings::tcx_action_base::{TCX_DROP, TCX_NEXT, TCX_REDIRECT};
-use swarm_fake_kernel::kernel::Redirect;
+pub use swarm_fake_kernel::kernel::Redirect;
 use swarm_fake_kernel::{Frame, Outcome};
 
 use crate::ipv6;
