@@ -37,7 +37,8 @@ pub struct Outside(Arc<Mutex<BTreeSet<String>>>);
 impl Outside {
     /// Ports 443 and 80 close each connection. A name such as `at-192-0-2-7.example.org` has that
     /// address, and `v6.example.org` has one of IPv6. A single label does not exist, with the search
-    /// domain or without. Every other name gets a new address for each query.
+    /// domain or without. Every other name gets a new address for each query. A query with a cookie
+    /// (RFC 7873) gets one of the server.
     pub fn start(lab: &Lab) -> Result<Self> {
         lab.add_ipv6()?;
         let client = lab.client();
@@ -74,15 +75,16 @@ impl Outside {
 fn serve(server: &UdpSocket, asked: &Mutex<BTreeSet<String>>) -> Result<()> {
     let (mut query, mut next) = ([0; 512], Ipv4Addr::new(198, 18, 0, 0).to_bits());
     loop {
-        let (_, client) = server.recv_from(&mut query)?;
+        let (length, client) = server.recv_from(&mut query)?;
         next += 1;
-        let (name, reply) = reply(&query, next.into())?;
+        let (name, reply) = reply(&query[..length], next.into())?;
         (asked.lock().unwrap_or_else(PoisonError::into_inner)).insert(name);
         server.send_to(&reply, client)?;
     }
 }
 
-/// The name in a query, and a reply that leads to its address through an alias. All TTLs are 0.
+/// The name in a query, and a reply that leads to its address through an alias. All TTLs are 0,
+/// except that of the alias of a name that begins with `cached`.
 fn reply(query: &[u8], fresh: Ipv4Addr) -> Result<(String, Vec<u8>)> {
     let (mut labels, mut at) = (Vec::new(), 12);
     while query[at] != 0 {
@@ -109,11 +111,28 @@ fn reply(query: &[u8], fresh: Ipv4Addr) -> Result<(String, Vec<u8>)> {
         reply[3] |= NXDOMAIN;
     } else if query[at + 2] == kind {
         const ALIAS: &[u8] = b"\x03cdn\x04test\0";
-        reply[7] = 2;
-        for (owner, kind, data) in [(&b"\xc0\x0c"[..], 5, ALIAS), (ALIAS, kind, &data)] {
+        let alias_ttl = if first == "cached" { 250 } else { 0 };
+        let records = [
+            (&b"\xc0\x0c"[..], 5, alias_ttl, ALIAS),
+            (ALIAS, kind, 0, &data),
+        ];
+        for &(owner, kind, ttl, data) in &records[usize::from(name == "cdn.test")..] {
             let length = u8::try_from(data.len())?;
-            reply.extend([owner, &[0, kind, 0, 1, 0, 0, 0, 0, 0, length], data].concat());
+            reply.extend([owner, &[0, kind, 0, 1, 0, 0, 0, ttl, 0, length], data].concat());
+            reply[7] += 1;
         }
     }
+
+    if let Some(cookie) = client_cookie(&query[at + 5..]) {
+        const OPT: &[u8] = &[0, 0, 41, 4, 208, 0, 0, 0, 0, 0, 20, 0, 10, 0, 16];
+        reply.extend([OPT, cookie, b"a server"].concat());
+        reply[11] = 1;
+    }
     Ok((name, reply))
+}
+
+/// The client's cookie, if that is the first option of the record after the question.
+fn client_cookie(additional: &[u8]) -> Option<&[u8]> {
+    let option = additional.strip_prefix(&[0, 0, 41])?.get(8..)?;
+    option.strip_prefix(&[0, 10])?.get(2..10)
 }

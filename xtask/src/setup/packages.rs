@@ -1,6 +1,8 @@
 //! The tools that come from the distribution's own packages, named as in Debian and Ubuntu. A tool
 //! is missing when its binary is not on the search path, so a containerd from elsewhere is used.
 
+use std::path::Path;
+
 use anyhow::{bail, ensure};
 
 use self::Source::{Install, Tree, Unpack};
@@ -18,7 +20,7 @@ enum Source {
     Tree(&'static str),
 }
 
-/// Who needs it, its binary, its source and its purpose.
+/// Who needs it, its binary or the path of a library, its source and its purpose.
 type Tool = (Need, &'static str, Source, &'static str);
 
 #[rustfmt::skip]
@@ -55,6 +57,8 @@ const TOOLS: &[Tool] = &[
     (Need::ThirdParty, "tshark", Install("tshark"), "reading captures of all nodes"),
     (Need::ThirdParty, "jq", Install("jq"), "the recipes for bpftool"),
     (Need::ThirdParty, "musl-gcc", Install("musl-tools"), "a client with musl's resolver"),
+    (Need::ThirdParty, "javac", Install("default-jdk-headless"), "a client with Netty's resolver"),
+    (Need::ThirdParty, "/usr/share/java/netty-all.jar", Install("libnetty-java"), "that resolver"),
     (Need::Browser, "chromium", Install("chromium fonts-inter fonts-liberation"), "testing the web page"),
     (Need::Lint, "git", Install("git"), "listing the sources"),
     (Need::Lint, "shellcheck", Install("shellcheck"), "checking shell scripts"),
@@ -78,6 +82,9 @@ fn missing(needs: &[Need], is_there: impl Fn(&str) -> bool) -> Vec<Tool> {
 
 /// An image has no libraries for a busybox that is linked dynamically.
 fn is_there(binary: &str) -> bool {
+    if Path::new(binary).is_absolute() {
+        return Path::new(binary).exists();
+    }
     process::find(binary).is_some_and(|path| {
         binary != "busybox" || process::output(process::command("ldd").arg(path)).is_err()
     })

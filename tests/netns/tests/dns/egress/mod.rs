@@ -1,7 +1,10 @@
 //! Egress rules by DNS name.
 
+mod real_resolvers;
+
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpStream},
+    path::Path,
     process::Command,
     time::Duration,
 };
@@ -28,6 +31,20 @@ fn start(labels: &str) -> Result<(Swarm, Outside, Task)> {
     let mount = format!("--mount=type=bind,src={},dst=/clients", clients.display());
     let web = swarm.start("web", 1, &format!("--network=app {mount} {labels}"))?;
     Ok((swarm, outside, web))
+}
+
+fn compile(compiler: &str, binary: &Path, source: &str, flags: &[&str]) -> Result<()> {
+    let words = [
+        "-Wall",
+        "-Werror",
+        "-o",
+        binary.to_str().unwrap(),
+        "-xc",
+        "-",
+    ];
+    let built = run_with_stdin(Command::new(compiler), &[&words, flags].concat(), source)?;
+    ensure!(built.status.success(), "{built:?}");
+    Ok(())
 }
 
 fn name_of(address: Ipv4Addr) -> String {
@@ -183,17 +200,7 @@ fn no_first_syn_is_lost_to_rotating_addresses_with_glibc_and_musl_and_without_an
     let compilers = ["cc", "musl-gcc"];
     for compiler in compilers {
         let binary = swarm.lab.directory().join("clients").join(compiler);
-        let words = [
-            "-static",
-            "-Wall",
-            "-Werror",
-            "-o",
-            binary.to_str().unwrap(),
-            "-xc",
-            "-",
-        ];
-        let built = run_with_stdin(Command::new(compiler), &words, include_str!("client.c"))?;
-        ensure!(built.status.success(), "{built:?}");
+        compile(compiler, &binary, include_str!("client.c"), &["-static"])?;
     }
     let mut idle = open(&swarm, &web, "db.example.org")?;
     let [cached, forgotten] = [(); 2].map(|()| lookup(&web, "api.example.com").unwrap());
