@@ -47,7 +47,7 @@ fn an_mtu_black_hole_on_the_overlay_is_named_without_a_test() {
     site.diagnose(
         1,
         "path",
-        &["host2", "do not reach host1", "MTU black hole"],
+        &["host2", "do not reach node host1", "MTU black hole"],
     );
 
     lab.heal().unwrap();

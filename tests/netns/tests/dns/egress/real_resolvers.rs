@@ -21,7 +21,9 @@ use super::{compile, start};
 
 const OUTSIDE: &str = "cached.example.org";
 const NAMES: [&str; 3] = [OUTSIDE, "peer", OUTSIDE];
-const NETTY: &str = "/usr/share/java/netty-all.jar:/usr/share/java/netty-resolver-dns.jar:/usr/share/java/jctools-core.jar";
+/// The libraries below `/usr/share/java` that the client needs.
+const JARS: &str = "netty-buffer netty-codec netty-codec-dns netty-common netty-handler netty-resolver \
+    netty-resolver-dns netty-transport jctools-core";
 const NGINX: &str = "daemon off; master_process off; pid nginx.pid; events {}
 http {
     access_log off;
@@ -106,8 +108,12 @@ impl Clients {
             self.directory.join("Netty.java"),
             include_str!("Netty.java"),
         )?;
+        let jars: Vec<_> = JARS
+            .split(' ')
+            .map(|jar| format!("/usr/share/java/{jar}.jar"))
+            .collect();
         run(self
-            .command(&["java", "-cp", NETTY, "Netty.java"])
+            .command(&["java", "-cp", &jars.join(":"), "Netty.java"])
             .args(NAMES))
         .map(drop)
     }
@@ -172,7 +178,7 @@ fn all_resolvers_work(labels: &str) -> Result<()> {
     serve_http(&peer.netns())?;
     serve_http(&swarm.lab.client())?;
     wait::until("the service's name", CONVERGE_TIMEOUT, || {
-        super::connect(&web, (web.resolve("peer")?[0], 443))
+        super::connect(&web, (super::lookup(&web, "peer")?, 443))
     })?;
 
     let clients = Clients::new(&web, swarm.lab.directory().join("clients"))?;
