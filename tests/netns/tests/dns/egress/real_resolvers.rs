@@ -31,7 +31,7 @@ http {
     resolver 127.0.0.11 ipv6=off;
     server {
         listen 127.0.0.1:8000;
-        location /once { proxy_pass http://cached.example.org:7000; }
+        location /once { proxy_pass http://once.example.org:7000; }
         location /each { proxy_pass http://$arg_name:7000; }
     }
 }";
@@ -197,6 +197,6 @@ fn six_resolvers_follow_an_alias_past_its_ttl_and_find_services() -> Result<()> 
 #[test]
 fn six_resolvers_do_the_same_under_a_rule_by_name() -> Result<()> {
     all_resolvers_work(&format!(
-        "--label=swarm.policy.egress={OUTSIDE}:443,{OUTSIDE}:7000"
+        "--label=swarm.policy.egress={OUTSIDE}:443,{OUTSIDE}:7000,once.example.org:7000"
     ))
 }
