@@ -52,7 +52,7 @@ pub(super) fn local_addresses(routes: &[Destination]) -> Vec<(IpAddr, u32)> {
 /// The routes of the host's owner to other machines, each with the name of its interface.
 pub(crate) fn outside(routes: &[Destination], links: &[Link]) -> Vec<(Subnet, String)> {
     let routes = routes.iter().filter_map(|route| {
-        let link = links.iter().find(|it| Some(it.index) == route.ifindex);
+        let link = links.iter().find(|link| Some(link.index) == route.ifindex);
         // A link that is newer than the list may be one of ours.
         let name = if route.ifindex.is_some() {
             &link?.name

@@ -426,7 +426,9 @@ impl DataPath {
         }
         self.active = true;
         let former = bpffs::former_layouts(bpffs)?;
-        former.iter().try_for_each(|it| bpffs::remove_pins(it))?;
+        former
+            .iter()
+            .try_for_each(|pins| bpffs::remove_pins(pins))?;
         self.pins = Pins::open(bpffs)?;
         Ok(())
     }

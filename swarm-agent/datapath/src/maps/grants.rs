@@ -219,9 +219,9 @@ impl GrantMaps {
 pub fn open_servers(bpffs: &Path) -> Result<OpenServers, StoreError> {
     let maps = KernelMaps::open(bpffs)?;
     let tasks = maps.entries::<Interfaces>()?.into_values();
-    let tasks = tasks.filter(|it| it.egress_policy != 0);
+    let tasks = tasks.filter(|task| task.egress_policy != 0);
     let policies: BTreeMap<_, _> = tasks
-        .map(|it| ((it.vni, it.addr), it.egress_policy))
+        .map(|task| ((task.vni, task.addr), task.egress_policy))
         .collect();
     let mut open = OpenServers::new();
     let mut add = |vni, client, server| {

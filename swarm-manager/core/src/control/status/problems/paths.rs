@@ -46,7 +46,8 @@ impl<'a> Paths<'a> {
         let (mut pairs, mut tunnels) = (BTreeMap::new(), BTreeSet::new());
         for (id, node) in &nodes {
             let faults = reported(node).into_iter().flat_map(|it| &it.paths);
-            for fault in faults.filter(|it| !it.is_narrow && nodes.contains_key(&it.peer)) {
+            for fault in faults.filter(|fault| !fault.is_narrow && nodes.contains_key(&fault.peer))
+            {
                 let pair = [(*id).min(&fault.peer), (*id).max(&fault.peer)];
                 *pairs.entry(pair).or_default() |= fault.is_broken;
             }
@@ -154,7 +155,7 @@ impl<'a> Paths<'a> {
         let found = reported(node).filter(|it| it.is_cut_off);
         let faults = found.into_iter().flat_map(|it| &it.paths);
         let lost = faults.filter(|fault| !fault.is_narrow);
-        let peers = lost.filter_map(|it| self.nodes.get(&it.peer));
+        let peers = lost.filter_map(|fault| self.nodes.get(&fault.peer));
         peers.copied().collect()
     }
 }
