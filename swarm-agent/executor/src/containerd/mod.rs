@@ -80,7 +80,7 @@ use self::client::Api;
 pub use self::config::ContainerdConfig;
 use self::container::attach::{Attachments, read_log};
 use self::container::exec::ExecRunner;
-use self::container::health::HealthMonitors;
+use self::container::exec::health::HealthMonitors;
 use self::container::interrupts::Interrupts;
 use self::container::oom_scores::OomScores;
 use self::container::stdio::StreamDirs;

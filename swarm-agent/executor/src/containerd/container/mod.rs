@@ -11,19 +11,15 @@
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
 //! | `store`, `record`, `list` | what is stored about a container, its lock, and its state |
-//! | `exec`, `health` | exec processes and health checks |
+//! | `exec` | exec processes and health checks |
 //! | `volumes` | volumes during a run, those of plugins, and those that outlive their task |
-//! | `storage`, `files` | disk usage; `docker cp` |
-//! | `diff`, `commit` | `docker diff`; `docker commit` |
+//! | `filesystem` | disk usage; `docker cp`, `diff` and `commit` |
 
 pub(crate) mod attach;
-mod commit;
 pub(crate) mod create;
-pub(crate) mod diff;
 pub(crate) mod exec;
-pub(crate) mod files;
+pub(crate) mod filesystem;
 mod forgotten;
-pub(crate) mod health;
 pub(crate) mod interrupts;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
@@ -32,11 +28,9 @@ pub(crate) mod pause;
 mod prepare_start;
 pub(crate) mod record;
 pub(crate) mod rootfs;
-mod session;
 mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;
-pub(crate) mod storage;
 pub(crate) mod store;
 pub(crate) mod unfinished;
 pub(crate) mod volumes;

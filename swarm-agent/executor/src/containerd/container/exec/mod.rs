@@ -1,6 +1,9 @@
 //! Commands in a running container. Their output comes through named pipes that this process reads,
 //! so a command does not survive the agent. Only the caller who started it needs it.
 
+pub(crate) mod health;
+mod session;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +23,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
+use self::session::kill_session;
 use super::record::runtime_spec;
 use super::rootfs::{Root, command};
-use super::session::kill_session;
 use super::start::start_exit_code;
 use super::stdio::make_fifo;
 use super::store::ContainerStore;

@@ -21,9 +21,9 @@ use oci_spec::runtime::{Mount as OciMount, Spec};
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::mounts::make_tree_read_only;
 
-use super::record::runtime_spec;
-use super::rootfs::snapshot_mount;
 use crate::containerd::Engine;
+use crate::containerd::container::record::runtime_spec;
+use crate::containerd::container::rootfs::snapshot_mount;
 use crate::executor::Status;
 use crate::oci::{is_read_only, mounts, owner};
 use crate::spec::ContainerId;

@@ -22,11 +22,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::exec::ExecRunner;
-use super::record::Record;
+use super::ExecRunner;
 use super::session::kill_session;
-use super::store::ContainerStore;
 use crate::containerd::client::Api;
+use crate::containerd::container::record::Record;
+use crate::containerd::container::store::ContainerStore;
 use crate::containerd::publisher::Publisher;
 use crate::executor::{Container, Event, ExecStream, ProbeCounts};
 use crate::secrets_tmpfs::SecretsTmpfs;

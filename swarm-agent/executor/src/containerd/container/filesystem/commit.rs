@@ -14,8 +14,8 @@ use swarm_agent_images::registry::Search;
 use swarm_executor_base::sys::blocking::blocking;
 use tokio::sync::OwnedMutexGuard;
 
-use super::rootfs::init_files;
-use super::unfinished::Unfinished;
+use crate::containerd::container::rootfs::init_files;
+use crate::containerd::container::unfinished::Unfinished;
 use crate::containerd::image::content::{KEEPS_IMAGE, UNCOMPRESSED_LABEL};
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::store::Selected;
@@ -148,11 +148,17 @@ impl Engine {
         self.end_pause(id).await.and(result)
     }
 
-    pub(super) async fn lock_commit(&self, id: &ContainerId) -> OwnedMutexGuard<()> {
+    pub(in crate::containerd::container) async fn lock_commit(
+        &self,
+        id: &ContainerId,
+    ) -> OwnedMutexGuard<()> {
         self.commits.lock(id.as_str()).await
     }
 
-    pub(super) async fn end_pause(&self, id: &ContainerId) -> Result<(), Error> {
+    pub(in crate::containerd::container) async fn end_pause(
+        &self,
+        id: &ContainerId,
+    ) -> Result<(), Error> {
         match self.resume(id).await {
             Ok(())
             | Err(

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 use swarm_executor_base::sys::dir_tree::{descriptor_path, subdirectory};
 
-use super::rootfs::init_files;
 use crate::Error;
+use crate::containerd::container::rootfs::init_files;
 use crate::containerd::{Engine, joined};
 use crate::executor::{Change, ChangeKind};
 use crate::spec::ContainerId;

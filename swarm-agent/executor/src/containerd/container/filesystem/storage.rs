@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use containerd_client::services::v1::snapshots::UsageRequest;
 
-use super::volumes::host_mounts::unmount_device;
 use crate::Error;
 use crate::containerd::client::unless_missing;
+use crate::containerd::container::volumes::host_mounts::unmount_device;
 use crate::containerd::{Engine, joined};
 use crate::executor::DiskUsage;
 use crate::spec::ContainerId;
