@@ -9,7 +9,7 @@ use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
 use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
-use aya_obj::generated::{BPF_F_TEST_SKB_CHECKSUM_COMPLETE, bpf_attr, bpf_cmd};
+use aya_obj::generated::{BPF_F_TEST_SKB_CHECKSUM_COMPLETE, bpf_attr__bindgen_ty_7, bpf_cmd};
 use nix::{errno::Errno, libc};
 use swarm_abi::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_abi::config::{CONFIG_GLOBAL, Config};
@@ -321,8 +321,8 @@ impl Fixture {
         packet: &[u8],
     ) -> Result<(i32, Vec<u8>)> {
         let (context, mut out) = (context_on(ifindex), vec![0_u8; packet.len() + 256]);
-        // SAFETY: a struct of integers.
-        let mut test = unsafe { std::mem::zeroed::<bpf_attr>().test };
+        // SAFETY: a struct of integers, that of this command in `bpf_attr`.
+        let mut test: bpf_attr__bindgen_ty_7 = unsafe { std::mem::zeroed() };
         test.prog_fd = self.program(name)?.fd()?.as_fd().as_raw_fd().try_into()?;
         test.flags = BPF_F_TEST_SKB_CHECKSUM_COMPLETE;
         test.data_in = packet.as_ptr() as u64;

@@ -244,7 +244,7 @@ impl Plane {
                 Ok(report) => report_repairs(&report),
                 Err(DataPlaneError::NothingAssigned) => {}
                 Err(error) => {
-                    warn!(finding = "retry", %error, "cannot verify the data path's maps")
+                    warn!(finding = "retry", %error, "cannot verify the data path's maps");
                 }
             },
         }

@@ -321,20 +321,21 @@ impl Cause<'_> {
                 "The routing mesh fails {ways}, although the overlay works. See `swarm-manager \
                  drops`, and the first node's `ip rule`. A NIC's checksum offload can cause it too."
             ),
-            Self::Offload => format!(
-                "Bursts of TCP through the routing mesh are lost {ways}, although single packets \
-                 pass. The sender's NIC probably segments VXLAN wrongly."
-            ),
-            Self::UdpOffload => format!(
-                "Bursts of UDP, as QUIC sends them, are lost {ways}, although single packets pass. \
-                 The sender's NIC probably segments VXLAN wrongly."
-            ),
+            Self::Offload => burst_message("TCP through the routing mesh", &ways),
+            Self::UdpOffload => burst_message("UDP, as QUIC sends them,", &ways),
             Self::PacketLoss => format!(
                 "Packets are lost {pairs}. Look for errors and drops in `ip -s link` of the nodes, \
                  and for congestion or rate limits on UDP between them."
             ),
         }
     }
+}
+
+fn burst_message(traffic: &str, ways: &str) -> String {
+    format!(
+        "Bursts of {traffic} are lost {ways}, although single packets pass. The sender's NIC \
+         probably segments VXLAN wrongly."
+    )
 }
 
 fn wrong_address_message(node: &str, [advertised, seen]: [IpAddr; 2], ports: &str) -> String {
