@@ -56,6 +56,9 @@ fn fixture(member: &Member) -> Fixture {
     }
 }
 
+/// The length of a UDP burst before its segmentation.
+const BURST_BYTES: usize = 2048;
+
 /// Whether the network carries a packet: by its sender, receiver, path and length.
 type Wire = fn(&str, &str, ProbePath, usize) -> bool;
 
@@ -200,7 +203,7 @@ fn between_public_addresses_a_join_tests_the_tunnel_and_names_its_port() {
     let random = &mut SeededRandom::new(1);
     let test = NetworkTest::of_node(&cluster.store, &id("n2x"), &mut 0, random);
 
-    let fits: Wire = |_, _, _, length| length <= 1370;
+    let fits: Wire = |_, _, _, length| length <= 1370 || length == BURST_BYTES;
     assert_eq!(report(&test, &probe(&test, true, fits)).problems, []);
     let found = report(&test, &probe(&test, true, |_, _, _, _| false)).problems;
     let messages: Vec<&str> = found.iter().map(|it| it.message.as_str()).collect();

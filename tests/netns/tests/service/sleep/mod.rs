@@ -198,7 +198,8 @@ fn the_waking_client_waits_for_a_port_that_opens_late_and_a_closed_one_is_refuse
 
     std::thread::scope(|scope| {
         let outside = scope.spawn(|| connect(&swarm.lab.client(), mesh(&swarm, 1, PUBLISHED)));
-        by_vip().and(outside.join().unwrap())
+        by_vip()?;
+        outside.join().unwrap()
     })?;
 
     let closed = || {
