@@ -143,6 +143,9 @@ impl<'a> Pair<'a> {
             netlink.delete_link(self.datapath).await?;
             ends = netlink.ensure_veth(pair, netlink).await?;
         }
+        for end in [&ends.host, &ends.peer] {
+            netlink.set_mtu(end, self.mtu).await?;
+        }
         let has_ipv6 = self.addresses.iter().any(|(address, _)| address.is_ipv6());
         write_sysctls(self.host, self.datapath, has_ipv6).await?;
         netlink.configure_link(&ends.host, self.mtu, None).await?;

@@ -309,6 +309,8 @@ impl Sandboxes {
             peer_namespace: Some(namespace),
         };
         let ends = self.host.ensure_veth(pair, task).await?;
+        self.host.set_mtu(&ends.host, attachment.mtu).await?;
+        task.set_mtu(&ends.peer, attachment.mtu).await?;
         let host_name = ends.host.name.clone();
         (Netns::current()?.run_in_async(move || sysctl::disable_ipv6(&host_name))).await??;
         let is_kept = sandbox.is_self_managed && is_complete(task, &ends.peer, attachment).await?;

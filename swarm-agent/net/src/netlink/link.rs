@@ -137,6 +137,17 @@ impl Netlink {
         }
     }
 
+    /// Changes an interface's MTU if it differs. Below 1280 the kernel removes its IPv6 sysctls, so
+    /// this comes before those are written.
+    pub async fn set_mtu(&self, link: &Link, mtu: u32) -> Result<(), NetError> {
+        if link.mtu == mtu {
+            return Ok(());
+        }
+        let change = LinkUnspec::new_with_ifindex(link.index).mtu(mtu).build();
+        let changed = self.handle().link().change(change).execute().await;
+        changed.map_err(failed("set the MTU of", &link.name))
+    }
+
     /// Activates an interface, and changes its MTU and MAC if they differ.
     pub async fn configure_link(
         &self,

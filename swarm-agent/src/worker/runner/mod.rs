@@ -91,7 +91,7 @@ impl Runner {
             && !is_left_to_start
             && let Err(error) = self.connect().await
         {
-            warn!(task = %self.task.id, %error, "cannot reconnect an adopted task");
+            warn!(finding = "event", task = %self.task.name(), %error, "cannot reconnect a running task; replace it with `service update --force`");
         }
     }
 
