@@ -176,7 +176,8 @@ fn forward(
     mut mac: [u8; 6],
 ) -> Outcome {
     if path_mtu::is_too_long(cx, packet, INGRESS_VNI, node)? {
-        if cx.dont_fragment || cx.tuple.proto == ipproto::TCP {
+        // The fragments of a burst would make one datagram of all its segments.
+        if cx.dont_fragment || cx.tuple.proto == ipproto::TCP || packet.gso_size() != 0 {
             return path_mtu::reject(cx, packet, INGRESS_VNI, node, Sender::Client);
         }
         fragment::send_first(cx, packet, node)?;

@@ -188,6 +188,15 @@ fn udp_bursts_cross_veths_to_a_task_a_vip_and_a_published_port() -> anyhow::Resu
         let source = burst(&client, (to, 443).into(), &server)?;
         assert_eq!(burst(&server, source, &client)?, (to, 443).into());
     }
+
+    // Segments that do not fit the tunnel teach their sender the path MTU.
+    let client = bind(&swarm.lab.client(), 0)?;
+    client.connect((swarm.lab.host(1).ip(), 443))?;
+    client.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
+    setsockopt(&client, UdpGsoSegment, &1452)?;
+    client.send(&[0; 2 * 1452])?;
+    let error = client.recv(&mut [0]).unwrap_err();
+    assert_eq!(error.raw_os_error(), Some(nix::libc::EMSGSIZE));
     Ok(())
 }
 
