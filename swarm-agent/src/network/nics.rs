@@ -31,7 +31,7 @@ pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, adve
                 }
             }
             Err(error) => {
-                warn!(finding = "restart", %error, "cannot subscribe to netlink events; changes of the host's interfaces are missed");
+                warn!(finding = "retry", %error, "cannot subscribe to netlink events; changes of the host's interfaces are missed");
             }
         }
         sleep(RETRY).await;

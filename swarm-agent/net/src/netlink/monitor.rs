@@ -1,11 +1,12 @@
 //! Netlink notifications about the interfaces and addresses of a namespace, and about the
-//! forwarding settings of its loopback interface, and about its routing rules and IPsec policies.
+//! forwarding settings of its loopback interface, and about its routing rules, local routes and
+//! IPsec policies.
 
 use std::time::Duration;
 use std::{fmt, io};
 
 use futures::{FutureExt as _, StreamExt as _, future::OptionFuture};
-use nix::libc::NETLINK_ROUTE;
+use nix::libc::{NETLINK_ROUTE, RTN_LOCAL};
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::{
     AddressFamily, RouteNetlinkMessage, address::AddressScope, link::LinkAttribute,
@@ -31,6 +32,8 @@ pub struct NetlinkMonitor {
     forwarding: TokioSocket,
     /// Notifications about IPsec policies, if they are wanted.
     ipsec: Option<TokioSocket>,
+    /// Notifications about IPv4 routes, if they are wanted. A router has too many to parse them.
+    routes: Option<TokioSocket>,
     /// Without it the connection ends.
     _handle: Handle,
 }
@@ -57,10 +60,11 @@ impl NetlinkMonitor {
         namespace.run_in_async(open).await?
     }
 
-    /// As [`Self::open`], and for routing rules and IPsec policies too.
+    /// As [`Self::open`], and for routing rules, local routes and IPsec policies too.
     pub fn with_rules() -> Result<Self, NetError> {
         Ok(Self {
             ipsec: xfrm::subscribe().map_err(subscribe_failed)?,
+            routes: Some(subscribe(&[MulticastGroup::Ipv4Route]).map_err(subscribe_failed)?),
             ..Self::with_groups(&[MulticastGroup::Ipv4Rule, MulticastGroup::Ipv6Rule])?
         })
     }
@@ -77,8 +81,10 @@ impl NetlinkMonitor {
         drop(swarm_loops::spawn("netlink-monitor", connection));
         Ok(Self {
             messages,
-            forwarding: forwarding().map_err(subscribe_failed)?,
+            forwarding: subscribe(&[MulticastGroup::Ipv4Netconf, MulticastGroup::Ipv6Netconf])
+                .map_err(subscribe_failed)?,
             ipsec: None,
+            routes: None,
             _handle: handle,
         })
     }
@@ -98,6 +104,10 @@ impl NetlinkMonitor {
                 message = self.forwarding.recv_from_full() => {
                     message.ok().map(|(it, _)| is_about_loopback(&it))
                 }
+                // A flood of other routes may overrun the socket, and is no change.
+                Some(message) = OptionFuture::from(self.routes.as_ref().map(TokioSocket::recv_from_full)) => {
+                    Some(message.is_ok_and(|(bytes, _)| is_local_route(&bytes)))
+                }
                 // An error says that notifications were lost.
                 Some(_) = OptionFuture::from(self.ipsec.as_ref().map(TokioSocket::recv_from_full)) => Some(true),
             };
@@ -109,8 +119,8 @@ impl NetlinkMonitor {
         }
         tokio::time::sleep(DEBOUNCE).await;
         while self.messages.next().now_or_never().flatten().is_some() {}
-        if let Some(ipsec) = &self.ipsec {
-            while ipsec.recv_from_full().now_or_never().is_some() {}
+        for socket in [&self.ipsec, &self.routes].into_iter().flatten() {
+            while socket.recv_from_full().now_or_never().is_some() {}
         }
         true
     }
@@ -145,6 +155,11 @@ fn is_about_loopback(message: &[u8]) -> bool {
     message.get(24..28) == Some(&LOOPBACK.to_ne_bytes())
 }
 
+/// `message`: `RTM_NEWROUTE` or `RTM_DELROUTE`. `rtm_type` is the eighth byte after `struct nlmsghdr`.
+fn is_local_route(message: &[u8]) -> bool {
+    message.get(23) == Some(&RTN_LOCAL)
+}
+
 fn subscribe_failed(source: io::Error) -> NetError {
     NetError::System {
         action: "subscribe to netlink notifications",
@@ -152,11 +167,13 @@ fn subscribe_failed(source: io::Error) -> NetError {
     }
 }
 
-fn forwarding() -> io::Result<TokioSocket> {
+/// A socket for notifications that are not parsed.
+fn subscribe(groups: &[MulticastGroup]) -> io::Result<TokioSocket> {
     let socket = TokioSocket::new(NETLINK_ROUTE)?;
     let inner = socket.socket_ref();
     inner.bind_auto()?;
-    inner.add_membership(MulticastGroup::Ipv4Netconf as u32)?;
-    inner.add_membership(MulticastGroup::Ipv6Netconf as u32)?;
+    for group in groups {
+        inner.add_membership(*group as u32)?;
+    }
     Ok(socket)
 }

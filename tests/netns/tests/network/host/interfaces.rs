@@ -151,13 +151,15 @@ fn a_node_with_a_list_of_clients_drops_and_counts_the_others() {
 #[test]
 fn an_address_by_a_local_route_serves_the_host_and_its_tasks() {
     let lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
-    for prefix in ["192.0.2.7/32", "198.51.100.16/28"] {
+    let add = |lab: &Lab, prefix: &str| {
         let words = format!("route add to local {prefix} scope host dev eth0 proto 66");
         ip(lab.host(1).netns(), &words);
-    }
+    };
+    add(&lab, "192.0.2.7/32");
     let swarm = Swarm::on(lab).unwrap();
     swarm.create_web(1).unwrap();
     let caller = swarm.start("caller", 1, "--env=ROLE=client").unwrap();
+    add(&swarm.lab, "198.51.100.16/28");
 
     for address in [[192, 0, 2, 7], [198, 51, 100, 31]] {
         for client in [swarm.manager().netns().clone(), caller.netns()] {
