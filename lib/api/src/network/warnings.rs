@@ -2,7 +2,7 @@
 
 use swarm_model::{
     local_networks::is_bridge_option,
-    network_options::{ENCRYPTED, MTU, resembles_encrypted},
+    network_options::{ENCRYPTED, MAX_OVERLAY_MTU, MTU, mtu, resembles_encrypted},
     sub_interface,
     types::{NetworkDriver, NetworkSpec},
 };
@@ -36,5 +36,9 @@ pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
     let subnet = subnet.map(|it| format!("subnet {it} has no effect: IPv6 is not enabled"));
     let is_unused = !spec.ipam_options.is_empty() && spec.ipam_plugin().is_none();
     let of_ipam = is_unused.then(|| IPAM_OPTIONS.to_owned());
-    options.chain(subnet).chain(of_ipam).collect()
+    let is_jumbo = mtu(&spec.options).is_some_and(|mtu| mtu > MAX_OVERLAY_MTU);
+    let of_mtu = (is_jumbo && *driver == NetworkDriver::Overlay).then(|| {
+        format!("option {MTU} has no effect: an overlay network has at most {MAX_OVERLAY_MTU}")
+    });
+    options.chain(subnet).chain(of_ipam).chain(of_mtu).collect()
 }

@@ -11,6 +11,8 @@ use swarm_go::value::boolean;
 
 /// Option of a network: the longest IP packet that tasks send on it.
 pub const MTU: &str = "com.docker.network.driver.mtu";
+/// A container's MTU as Docker has it: 1500 on the underlay less 50 of VXLAN (RFC 7348 section 5).
+pub const MAX_OVERLAY_MTU: u32 = 1450;
 /// Option of a network: its packets are encrypted between nodes.
 pub const ENCRYPTED: &str = "encrypted";
 /// Label of a swarm: with the value `true`, new networks are encrypted unless their option says

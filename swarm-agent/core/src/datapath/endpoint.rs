@@ -20,8 +20,6 @@ use super::{
     grant::{Grant, PluginLink},
 };
 
-/// A container's MTU as Docker has it: 1500 on the underlay less 50 of VXLAN (RFC 7348 section 5).
-const MAX_MTU: u32 = 1450;
 const VXLAN_OVERHEAD: u32 = 50;
 const _: () = assert!(VXLAN_OVERHEAD as usize == ENCAP_LEN);
 
@@ -309,7 +307,8 @@ pub fn link_local(address: Ipv4Addr) -> (Ipv6Addr, u8) {
 /// because the path between two hosts with jumbo frames need not carry them.
 pub fn container_mtu(underlay_mtu: u32, is_ipv6: bool) -> u32 {
     const LONGER_HEADER: u32 = 20;
-    let fits = MAX_MTU.min(underlay_mtu.saturating_sub(VXLAN_OVERHEAD));
+    let fits = swarm_model::network_options::MAX_OVERLAY_MTU
+        .min(underlay_mtu.saturating_sub(VXLAN_OVERHEAD));
     fits.saturating_sub(if is_ipv6 { LONGER_HEADER } else { 0 })
 }
 
