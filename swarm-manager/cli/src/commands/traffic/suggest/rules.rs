@@ -107,12 +107,8 @@ impl<'a> Suggestions<'a> {
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
-        let is_enforced = |name: &&str| {
-            let mode = self.services[name].spec.labels.get(MODE);
-            mode.is_none_or(|mode| mode != "audit")
-        };
         let mut notes = self.notes.clone();
-        if self.rules.keys().any(|(name, _)| is_enforced(name)) {
+        if self.rules.keys().any(|(name, _)| !self.is_audited(name)) {
             notes.push(format!(
                 "Without {MODE}=audit, a service's rules at once forbid all else, also what happens less than once an hour."
             ));
@@ -133,12 +129,7 @@ impl<'a> Suggestions<'a> {
                     traffic.attempts.add_other_ports();
                     continue;
                 }
-                let ports = PolicyTraffic {
-                    protocol: edge.protocol.clone(),
-                    port,
-                    ..PolicyTraffic::default()
-                };
-                let seen = traffic.ports.entry(ports.ports()).or_default();
+                let seen = traffic.ports.entry(ports_of(edge, port)).or_default();
                 seen.evidence = seen.evidence.max(Some(Evidence::of(edge)));
             }
         }
@@ -153,12 +144,53 @@ impl<'a> Suggestions<'a> {
                 audited.extend(row.names.iter().map(|it| Some(it.as_str())));
             }
         }
+        for edge in observed.edges {
+            self.add_second_route(edge, &mut all);
+        }
         for Traffic { ports, attempts } in all.values_mut() {
             for seen in ports.values() {
                 attempts.add(seen.evidence.unwrap_or(Evidence::Unclear));
             }
         }
         all
+    }
+
+    /// A client that shares a network with its server may still have used a published port, which the
+    /// matrix does not show. An audit does. Without one, the client keeps that route if other egress
+    /// rules would close it.
+    fn add_second_route(&self, edge: &'a Edge, all: &mut BTreeMap<Pair<'a>, Traffic<'a>>) {
+        let ends = (Peer::of(&edge.source), Peer::of(&edge.destination));
+        let (Peer::Service(client), Peer::Service(server)) = ends else {
+            return;
+        };
+        let is_egress = |pair: &Pair<'_>| (pair.service, pair.label) == (client, EGRESS);
+        if Evidence::of(edge) != Evidence::Used || !all.keys().any(is_egress) {
+            return;
+        }
+
+        let pair = Pair {
+            service: client,
+            label: EGRESS,
+            peer: Peer::Nodes,
+        };
+        for port in self.published_ports(server, edge) {
+            let ports = ports_of(edge, port);
+            let is_known = all
+                .get(&pair)
+                .is_some_and(|traffic| traffic.ports.contains_key(&ports));
+            if is_known || !self.is_audited(client) {
+                let seen = all.entry(pair).or_default().ports.entry(ports).or_default();
+                seen.evidence = Some(Evidence::Used);
+            }
+        }
+    }
+
+    fn is_audited(&self, service: &str) -> bool {
+        let mode = self
+            .services
+            .get(service)
+            .and_then(|service| service.spec.labels.get(MODE));
+        mode.is_some_and(|mode| mode == "audit")
     }
 
     /// The policies that an edge passes, each with the port that it judges.
@@ -171,7 +203,8 @@ impl<'a> Suggestions<'a> {
         };
         match (from, to) {
             (Peer::Service(client), Peer::Service(server)) => {
-                let published = self.published_ports(client, server, edge).into_iter();
+                let published = self.published_ports(server, edge).into_iter();
+                let published = published.filter(|_| self.are_apart(client, server));
                 let egress = published.map(|port| (pair(client, EGRESS, Peer::Nodes), port));
                 let allow = (client != server).then_some((pair(server, ALLOW, from), edge.port));
                 egress.chain(allow).collect()
@@ -187,18 +220,22 @@ impl<'a> Suggestions<'a> {
         }
     }
 
-    /// The ports of the nodes by which a client reaches a server on none of its networks. The
-    /// matrix has only the port of the task.
-    fn published_ports(&self, client: &str, server: &str, edge: &Edge) -> Vec<u16> {
+    /// Whether two services share no network.
+    fn are_apart(&self, client: &str, server: &str) -> bool {
         let (Some(client), Some(server)) = (self.services.get(client), self.services.get(server))
         else {
-            return Vec::new();
+            return false;
         };
         let theirs = server.spec.attachments();
         let mut own = client.spec.attachments().iter();
-        if own.any(|it| theirs.iter().any(|other| other.target == it.target)) {
+        !own.any(|network| theirs.iter().any(|other| other.target == network.target))
+    }
+
+    /// The ports of the nodes that lead to an edge's port. The matrix has only the port of the task.
+    fn published_ports(&self, server: &str, edge: &Edge) -> Vec<u16> {
+        let Some(server) = self.services.get(server) else {
             return Vec::new();
-        }
+        };
         let ports = server.endpoint.ports.iter().filter(|it| {
             it.protocol == edge.protocol && u16::try_from(it.target_port) == Ok(edge.port)
         });
@@ -300,6 +337,16 @@ impl<'a> Suggestions<'a> {
         let mut rules = policy.rules.iter();
         !policy.is_audited || rules.any(|it| selects(&it.selector) && it.ports.cover(ports))
     }
+}
+
+/// A port of an edge's protocol, as a rule names it.
+fn ports_of(edge: &Edge, port: u16) -> String {
+    let traffic = PolicyTraffic {
+        protocol: edge.protocol.clone(),
+        port,
+        ..PolicyTraffic::default()
+    };
+    traffic.ports()
 }
 
 fn stack(service: &Service) -> &str {

@@ -52,7 +52,7 @@ fn audited(from: &str, to: &str, port: u16) -> PolicyTraffic {
 }
 
 /// The commands and notes for `db`, which has these labels. It shares a network with `web`,
-/// `blog_web` and `any`, and none with `mail`, which publishes port 25 as 2525.
+/// `blog_web` and `any`, and none with `mail`, which publishes port 25 as 2525. `web` publishes 81 as 8081.
 fn suggest(
     labels: &[(&str, &str)],
     edges: &[Edge],
@@ -66,7 +66,12 @@ fn suggest(
     let smtp = json!([{"Protocol": "tcp", "TargetPort": 25, "PublishedPort": 2525}]);
     let mut services = vec![
         service("db", "app", labels.iter().copied().collect(), json!([])),
-        service("web", "app", json!({}), json!([])),
+        service(
+            "web",
+            "app",
+            json!({}),
+            json!([{"Protocol": "tcp", "TargetPort": 81, "PublishedPort": 8081}]),
+        ),
         service("any", "app", json!({}), json!([])),
         service("mail", "other", json!({}), smtp),
     ];
@@ -139,6 +144,25 @@ fn used_ports_get_rules_without_an_audit() {
         "Without swarm.policy.mode=audit, a service's rules at once forbid all else, also what happens less than once an hour.",
     ];
     assert_eq!(notes, expected);
+}
+
+#[test]
+fn egress_rules_keep_the_published_port_of_a_server_on_the_same_network() {
+    let edges = [
+        edge("db", "web", "81/tcp", USED),
+        edge("db", "outside", "443/tcp", USED),
+    ];
+    let labels = |own, edges, verdicts| suggest(own, edges, verdicts).0.concat();
+    let both = "egress.suggested=nodes:8081/tcp,outside:443/tcp";
+    assert_eq!(labels(&[], &edges, &[]), both);
+    assert_eq!(labels(&[], &edges[..1], &[]), "");
+
+    assert_eq!(
+        labels(&[AUDIT], &edges, &[]),
+        "egress.suggested=outside:443/tcp"
+    );
+    let counted = [audited("db", "10.0.0.11", 8081)];
+    assert_eq!(labels(&[AUDIT], &edges, &counted), both);
 }
 
 #[test]
