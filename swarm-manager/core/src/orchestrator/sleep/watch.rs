@@ -13,7 +13,9 @@ use swarm_model::{
     id::NodeId,
     limits::sanitize,
     store::Draft,
-    types::{NodeState, Service, SleepPhase, SleepStatus, Task, TaskState, WAKE_TIMEOUT},
+    types::{
+        ConditionKind, NodeState, Service, SleepPhase, SleepStatus, Task, TaskState, WAKE_TIMEOUT,
+    },
     volumes::image_volume,
 };
 
@@ -184,7 +186,15 @@ impl Watch {
                 if (draft.tasks_of_service(&service.id)).any(|it| serves(draft, it)) =>
             {
                 // TCP doubles its timeout, so a client may pause for as long as it has waited.
-                let pause = uptime.saturating_sub(began).min(WAKE_TIMEOUT);
+                // It waits on for a task that has yet to open its port.
+                let mut tasks = draft
+                    .tasks_of_service(&service.id)
+                    .filter(|task| task.is_wanted());
+                let pause = if tasks.any(|task| task.status.has(ConditionKind::NoListener)) {
+                    WAKE_TIMEOUT
+                } else {
+                    uptime.saturating_sub(began).min(WAKE_TIMEOUT)
+                };
                 self.client_returns = uptime.saturating_add(pause + FIRST_REQUEST);
                 Verdict::Enter(SleepPhase::Awake)
             }

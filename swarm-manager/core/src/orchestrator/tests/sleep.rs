@@ -87,7 +87,10 @@ fn an_idle_service_sleeps_with_its_specification_until_a_client_comes() {
     cluster.change_leader();
     connect(&mut cluster);
     connect(&mut cluster);
-    assert_eq!(phase(&cluster, &web), Waking);
+    assert_eq!(
+        (phase(&cluster, &web), problems(&cluster).len()),
+        (Waking, 0)
+    );
     assert_eq!(after(&mut cluster, &web, 0), (Awake, 2));
     let service = cluster.service(&web);
     assert_eq!((&service.spec, service.spec_version), (&before.spec, 1));

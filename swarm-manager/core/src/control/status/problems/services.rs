@@ -71,7 +71,7 @@ pub(super) fn problems(
         review.ignored_label(),
         review.sleepless(),
         review.of_running(ProblemKind::Ejected, "without new connections", |it| {
-            ejections.of(it)
+            ejections.of(it).filter(|_| !review.holds_ports())
         }),
         review.of_running(
             ProblemKind::WithoutData,
@@ -202,9 +202,15 @@ impl Review<'_> {
             || (service.cron.as_ref()).is_some_and(|it| it.running().is_none())
     }
 
+    /// Whether the tasks of a woken service may have yet to open their ports.
+    fn holds_ports(&self) -> bool {
+        (self.service.sleep.as_ref()).is_some_and(|status| !status.held_ports.is_empty())
+    }
+
     /// Replicas that merely start, as in a rollout, are no problem.
     fn missing(&self) -> Option<Problem> {
-        if self.is_idle() {
+        // A wake that takes too long becomes `Failed`.
+        if self.is_idle() || self.service.sleep_phase() == Some(SleepPhase::Waking) {
             return None;
         }
         let counts = task_counts(self.store, self.service, self.now);
