@@ -64,7 +64,11 @@ impl<'a> Paths<'a> {
     }
 
     pub(super) fn count(&self) -> usize {
-        self.pairs.len() + self.tunnels.len()
+        let narrow = self
+            .nodes
+            .values()
+            .filter_map(|node| self.of_black_hole(node));
+        self.pairs.len() + self.tunnels.len() + narrow.count()
     }
 
     /// One problem for each node that is cut off, and one for each faulty path between the others.
