@@ -53,6 +53,7 @@ fn check_kernel(options: &Options) -> anyhow::Result<()> {
 fn watch_health(parts: &Parts) {
     let directories = health::Directories {
         state: parts.options.state_dir.clone(),
+        manager: parts.options.manager_state_dir(),
         containers: parts.options.containers_dir(),
         run: parts.options.run_dir.clone(),
         of_containerd: Vec::new(),

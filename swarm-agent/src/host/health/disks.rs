@@ -51,6 +51,7 @@ pub(super) async fn watch(
 ) {
     let own = [
         directories.state.clone(),
+        directories.manager.clone(),
         directories.containers.join("volumes"),
         directories.run.clone(),
     ];

@@ -19,6 +19,8 @@ const PERIOD: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Directories {
     pub(crate) state: PathBuf,
+    /// The manager's Raft data, which may have a disk of its own. Workers lack it.
+    pub(crate) manager: PathBuf,
     /// The executor's directory, with the volumes and the containers' logs.
     pub(crate) containers: PathBuf,
     pub(crate) run: PathBuf,
