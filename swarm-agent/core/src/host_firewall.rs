@@ -55,6 +55,17 @@ impl Firewall {
         Some(restriction)
     }
 
+    /// Whether a result of [`Self::closure`] admits no other machine.
+    pub(crate) fn admits_only_host(&self, restriction: &Restriction) -> bool {
+        let own = self
+            .topology
+            .addresses
+            .iter()
+            .copied()
+            .map(ipnet::IpNet::from);
+        (restriction.admitted.iter()).all(|subnet| own.clone().any(|address| address == *subnet))
+    }
+
     /// Names what published ports bypass.
     pub(crate) fn bypassed(&self) -> Option<String> {
         let names = self.bypassed.join(" and ");

@@ -116,7 +116,8 @@ impl Planner {
         &self.domain_rules
     }
 
-    /// Names the ports that the host's firewall closes for more clients than it would under dockerd.
+    /// Names the ports that the host's firewall closes for all clients, or for more than it would
+    /// under dockerd.
     pub fn firewall_warning(&self) -> Option<&str> {
         self.firewall_warning.as_deref()
     }

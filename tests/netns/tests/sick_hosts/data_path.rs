@@ -1,8 +1,8 @@
-//! Pins, links and interfaces that another process has removed or changed.
+//! Pins, links and interfaces that another process has removed or changed, and packets that are dropped.
 
 use std::fs;
 
-use swarm_tests_netns::{Swarm, until_page};
+use swarm_tests_netns::{PUBLISHED, Swarm, until_page};
 
 use super::Site;
 
@@ -52,5 +52,20 @@ fn an_mtu_black_hole_on_the_overlay_is_named_without_a_test() {
 
     lab.heal().unwrap();
     site.swarm.run("network test").unwrap();
+    site.until_healed();
+}
+
+#[test]
+fn a_rule_of_the_host_that_closes_a_published_port_for_every_client_is_named() {
+    let site = Site::on(Swarm::up(2).unwrap());
+    let host = site.swarm.lab.host(2);
+    let rules = format!(
+        "table inet slip {{ chain early {{ type filter hook prerouting priority -150; tcp dport {PUBLISHED} drop; }}; }}"
+    );
+    host.exec("nft", &[&rules]).unwrap();
+    let closed = format!("closes published port {PUBLISHED}/tcp for every client");
+    site.diagnose(1, "node-warning", &["host2", &closed]);
+
+    host.exec("nft", &["delete table inet slip"]).unwrap();
     site.until_healed();
 }

@@ -199,7 +199,7 @@ impl Planner<'_, '_> {
     }
 
     /// Gives the ports without an allow-list the one that the host's firewall amounts to. Returns a
-    /// warning about the first port whose list may lack clients.
+    /// warning about the ports whose lists may lack clients, or else about those that admit none.
     fn apply_firewall(&mut self) -> Option<String> {
         let everywhere = self.maps.published.iter_mut();
         let everywhere = everywhere.map(|(key, value)| (key.proto, key.port_be, value));
@@ -207,13 +207,15 @@ impl Planner<'_, '_> {
         let at_addresses = at_addresses.filter(|(key, _)| !is_own_alias(key.addr));
         let at_addresses = at_addresses.map(|(key, value)| (key.proto, key.port_be, value));
 
+        let firewall = &self.view.facts.network.firewall;
         let (mut inexact, mut rules) = (BTreeSet::new(), None);
+        let mut closed = BTreeMap::new();
         for (proto, port_be, value) in everywhere.chain(at_addresses) {
             if value.allow_list != 0 || value.service == 0 {
                 continue;
             }
             let port = publication(proto, port_be, value);
-            let Some(found) = self.view.facts.network.firewall.closure(port) else {
+            let Some(found) = firewall.closure(port) else {
                 continue;
             };
             value.allow_list = list_number(self.view, &mut self.lists, Some(&found.admitted));
@@ -222,7 +224,16 @@ impl Planner<'_, '_> {
             if let Some(lost) = found.lost_rule {
                 inexact.insert(format!("{}/{}", port.port, port.protocol));
                 rules.get_or_insert((found.rule, lost));
+            } else if firewall.admits_only_host(&found) {
+                closed.insert(format!("{}/{}", port.port, port.protocol), found.rule);
             }
+        }
+
+        if let Some(rule) = closed.values().next().filter(|_| rules.is_none()) {
+            let ports = Vec::from_iter(closed.keys().cloned()).join(", ");
+            return Some(format!(
+                "the host's firewall closes published port {ports} for every client ({rule}): remove the rule, or give the port an allow-list"
+            ));
         }
 
         let (ports, (rule, lost)) = (Vec::from_iter(inexact).join(", "), rules?);
