@@ -1,6 +1,7 @@
 //! The agent's decisions about its tasks: the state machine, readiness and graceful
 //! stops, and when to report the host's bound ports.
 
+mod accept_queue;
 mod endpoint;
 mod host_ports;
 mod host_shutdown;
@@ -9,6 +10,7 @@ mod socket_drain;
 mod strays;
 mod task_step;
 
+pub use accept_queue::AcceptQueues;
 pub use endpoint::{
     has_resolver, needs_gateway, needs_local_address, task_endpoint, uses_host_network,
 };

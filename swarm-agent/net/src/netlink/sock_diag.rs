@@ -85,6 +85,30 @@ impl Sockets {
         Ok(count)
     }
 
+    /// The connections of other hosts that wait in the queues of listeners, each as its local port
+    /// and its client. They have no inode yet.
+    pub async fn queued(&self) -> Result<BTreeSet<(u16, std::net::SocketAddr)>, NetError> {
+        let mut queued = BTreeSet::new();
+        for family in [AF_INET, AF_INET6] {
+            let mut listeners = self.list(family, IPPROTO_TCP, StateFlags::LISTEN).await?;
+            listeners.retain(|listener| listener.header.recv_queue > 0);
+            let ports: BTreeSet<u16> = reachable_ports(&listeners).collect();
+            if ports.is_empty() {
+                continue;
+            }
+
+            let states = StateFlags::ESTABLISHED | StateFlags::CLOSE_WAIT;
+            for socket in self.list(family, IPPROTO_TCP, states).await? {
+                let ends = &socket.header.socket_id;
+                if socket.header.inode == 0 && ports.contains(&ends.source_port) {
+                    let client = (ends.destination_address, ends.destination_port);
+                    queued.insert((ends.source_port, client.into()));
+                }
+            }
+        }
+        Ok(queued)
+    }
+
     /// The clients of the TCP connections that other hosts have opened.
     pub async fn clients(&self) -> Result<BTreeSet<IpAddr>, NetError> {
         /// A server may have closed its listener. No outgoing connection gets a port below this.

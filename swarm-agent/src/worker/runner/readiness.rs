@@ -3,7 +3,7 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use swarm_agent_core::worker::{OpenPorts, Outcome, Readiness, ReadinessCheck};
+use swarm_agent_core::worker::{AcceptQueues, OpenPorts, Outcome, Readiness, ReadinessCheck};
 use swarm_agent_net::{NetError, netlink::sock_diag::Sockets};
 use swarm_model::{
     backoff::Backoff,
@@ -62,7 +62,8 @@ impl Runner {
         }
     }
 
-    /// Waits for the container's end. Reports if its processes listen after all.
+    /// Waits for the container's end. Reports if its processes listen after all, and while they
+    /// accept no connections.
     pub(super) async fn watch_listening(&mut self) -> Outcome {
         let container = self.local.status.container.as_ref();
         let listens = container.is_some_and(|container| container.listens);
@@ -77,7 +78,43 @@ impl Runner {
                 .edit_conditions(|all| all.retain(|it| it.kind != ConditionKind::NoListener));
             self.send_status();
         }
-        self.end().await
+        let mut queues = AcceptQueues::default();
+        loop {
+            let stalled = tokio::select! {
+                outcome = self.end() => return outcome,
+                stalled = self.next_stall_change(&mut queues) => stalled,
+            };
+            self.local.status.edit_conditions(|all| {
+                all.retain(|condition| condition.kind != ConditionKind::NotAccepting);
+                all.extend(stalled.map(|port| {
+                    let text = format!(
+                        "connections to port {port}/tcp wait, and its process accepts none"
+                    );
+                    Condition::new(ConditionKind::NotAccepting, text)
+                }));
+            });
+            self.send_status();
+        }
+    }
+
+    /// Returns the port when a listener has stalled, and `None` when a reported stall has ended.
+    async fn next_stall_change(&self, queues: &mut AcceptQueues) -> Option<u16> {
+        let is_reported = self.local.status.has(ConditionKind::NotAccepting);
+        // The first pause spares short tasks the socket.
+        sleep(AcceptQueues::PERIOD).await;
+        if ReadinessCheck::of(&self.task).is_some()
+            && let Ok(sockets) = self.sockets().await
+        {
+            while let Ok(queued) = sockets.queued().await {
+                let stalled = queues.stalled_port(queued);
+                if stalled.is_some() != is_reported {
+                    return stalled;
+                }
+                sleep(AcceptQueues::PERIOD).await;
+            }
+        }
+        // `become_listening` has logged the same error.
+        std::future::pending().await
     }
 
     async fn listens_later(&self, mut listening: ReadinessCheck) {

@@ -268,3 +268,21 @@ fn a_hung_bind_source_is_named_and_does_not_keep_the_agent_from_exiting() {
     site.swarm.until_tasks(4).unwrap();
     site.until_healed();
 }
+
+#[test]
+fn a_task_without_a_health_check_that_accepts_no_connections_is_named() {
+    let site = Site::on(Swarm::up(1).unwrap());
+    let db = site.swarm.start("db", 1, "--publish=8090:80").unwrap();
+    let (client, port) = (site.swarm.lab.client(), (site.swarm.manager().ip(), 8090));
+    swarm_tests_netns::until_page(&client, port).unwrap();
+
+    let process = Pid::from_raw(db.pid.try_into().unwrap());
+    kill(process, Signal::SIGSTOP).unwrap();
+    let connect = || Ok(std::net::TcpStream::connect(port)?);
+    let waiting = client.run(connect).unwrap();
+    site.diagnose(1, "unhealthy", &["db.1", "port 80/tcp wait"]);
+
+    kill(process, Signal::SIGCONT).unwrap();
+    drop(waiting);
+    site.until_healed();
+}

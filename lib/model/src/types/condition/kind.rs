@@ -69,6 +69,8 @@ kinds! {
         NoCommand,
         /// The task's ports are closed, or open on the loopback address only.
         NoListener,
+        /// Connections wait in the queue of the task's listener, and its process accepts none.
+        NotAccepting,
         /// A process of a host has bound a published port.
         PortConflict,
         /// Some nodes send the task no new connections.

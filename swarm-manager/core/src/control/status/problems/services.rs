@@ -64,6 +64,9 @@ pub(super) fn problems(
             closed_port,
         ),
         review.unhealthy(),
+        review.of_running(ProblemKind::Unhealthy, "and may hang", |task| {
+            Some(task.status.condition(ConditionKind::NotAccepting)?.text)
+        }),
         review.unknown_health(),
         review.dropped_lines(),
         review.paused_update(),
