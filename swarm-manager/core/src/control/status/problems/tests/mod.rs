@@ -82,7 +82,7 @@ fn missing_replicas_have_the_cause_of_their_slot_and_a_rollout_is_no_problem() {
             [
                 old_failure(),
                 Task {
-                    started: Some(swarm_model::types::Started::default()),
+                    started: Some(Started::default()),
                     ..task(2, 2, Shutdown, "")
                 },
                 task(2, 99, Preparing, ""),
