@@ -272,9 +272,12 @@ fn a_hung_bind_source_is_named_and_does_not_keep_the_agent_from_exiting() {
 #[test]
 fn a_task_without_a_health_check_that_accepts_no_connections_is_named() {
     let site = Site::on(Swarm::up(1).unwrap());
-    let db = site.swarm.start("db", 1, "--publish=8090:80").unwrap();
+    let words = format!(
+        "--publish=8090:80 {} nc -ll -p 80 -e cat",
+        site.swarm.lab.web_image()
+    );
+    let db = site.swarm.start("db", 1, &words).unwrap();
     let (client, port) = (site.swarm.lab.client(), (site.swarm.manager().ip(), 8090));
-    swarm_tests_netns::until_page(&client, port).unwrap();
 
     let process = Pid::from_raw(db.pid.try_into().unwrap());
     kill(process, Signal::SIGSTOP).unwrap();
