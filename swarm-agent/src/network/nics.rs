@@ -104,7 +104,11 @@ impl Watcher {
             interfaces = network.nics.len(),
             "network of this host"
         );
-        if self.is_lost(&network) {
+        let lost = self.is_lost(&network).then_some(self.advertised);
+        self.plane
+            .findings()
+            .update(|found| found.lost_address = lost);
+        if lost.is_some() {
             warn!(
                 address = %self.advertised,
                 "the advertised address is no longer on this host; start the agent with --advertise-addr"
@@ -118,7 +122,8 @@ impl Watcher {
     fn is_lost(&mut self, network: &HostNetwork) -> bool {
         let mut addresses = network.addresses.iter();
         let is_ours = addresses.any(|(ip, _)| *ip == self.advertised);
-        std::mem::replace(&mut self.was_ours, is_ours) && !is_ours
+        self.was_ours |= is_ours;
+        self.was_ours && !is_ours
     }
 }
 
@@ -175,7 +180,8 @@ mod tests {
             (host(&["192.168.0.1"]), false),
             (host(&["192.168.0.1", "10.0.0.1"]), false),
             (host(&["192.168.0.1"]), true),
-            (host(&[]), false),
+            (host(&[]), true),
+            (host(&["10.0.0.1"]), false),
         ] {
             assert_eq!(watcher.is_lost(&network), lost, "{network:?}");
         }

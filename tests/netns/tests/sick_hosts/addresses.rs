@@ -1,4 +1,4 @@
-//! Another machine with a node's address.
+//! Another machine with a node's address, and a manager that loses its own.
 
 use anyhow::ensure;
 use swarm_testkit::{
@@ -30,5 +30,35 @@ fn a_machine_that_claims_the_address_of_a_node_is_named_until_it_is_gone() {
 
     ip(&rival, &format!("addr del {}/32 dev eth0", host.ip()));
     announce(host.netns());
+    site.until_healed();
+}
+
+#[test]
+fn a_manager_whose_host_gets_another_address_is_named_until_it_has_the_old_one_again() {
+    let site = Site::on(Swarm::up_with_defaults(3, 3).unwrap());
+    let host = site.swarm.lab.host(3);
+    let [a, b, c, _] = host.ip().octets();
+    let (old, new) = (host.ip().to_string(), format!("{a}.{b}.{c}.99"));
+    let replace = |from: &str, to: &str| {
+        ip(host.netns(), &format!("addr del {from}/24 dev eth0"));
+        ip(host.netns(), &format!("addr add {to}/24 dev eth0"));
+        ip(
+            host.netns(),
+            &format!("route add default via {a}.{b}.{c}.1"),
+        );
+    };
+
+    replace(&old, &new);
+    wait::until("the lost address", CONVERGE_TIMEOUT, || {
+        let all = format!("{:?}", problems(site.swarm.manager())?);
+        ensure!(
+            all.contains(&format!("address {old} is no longer on its host")),
+            all
+        );
+        Ok(())
+    })
+    .unwrap();
+
+    replace(&new, &old);
     site.until_healed();
 }

@@ -39,6 +39,9 @@ pub struct HostFindings {
     pub stalled_tunnel_port: Option<u16>,
     /// The host's name servers that reply neither to tasks nor to probes.
     pub dead_name_servers: Vec<core::net::IpAddr>,
+    /// The node's advertised address, if the host has had it and no longer does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_address: Option<core::net::IpAddr>,
     /// The node's part in each ingress address.
     pub ingress: Vec<crate::types::AddressReport>,
     /// The host's routes, as [`crate::host_routes::summarise`] leaves them.

@@ -1,6 +1,7 @@
 //! The problems of nodes that send heartbeats, and whose runtime or disks fail.
 
 use alloc::{format, string::String, vec::Vec};
+use core::net::IpAddr;
 
 use swarm_model::{
     requests::{Advice, Problem, ProblemKind, node_argument, port_conflicts::name},
@@ -24,6 +25,15 @@ pub(super) fn problems(store: &Store, node: &Node) -> Vec<Problem> {
     };
     let found = &description.findings;
     let sickness = reported_sickness(node, found).or_else(|| failed_starts(store, node));
+    let moved = found.lost_address.map(|lost| {
+        let summary = "other nodes do not reach it";
+        with_lost_address(
+            Problem::new(ProblemKind::NodeWarning, subject(node), summary),
+            node,
+            lost,
+        )
+        .severe()
+    });
     // A sick host explains most warnings.
     let logged = found.logged.iter().filter(|_| !found.show_sickness());
     let logged = logged.map(|fault| of_log(node, fault));
@@ -32,8 +42,21 @@ pub(super) fn problems(store: &Store, node: &Node) -> Vec<Problem> {
         .iter()
         .map(full)
         .chain(sickness)
+        .chain(moved)
         .chain(logged)
         .collect()
+}
+
+pub(super) fn with_lost_address(problem: Problem, node: &Node, lost: IpAddr) -> Problem {
+    let remedy = Advice::new(
+        "systemctl restart swarm-agent   # on {}, with its present address as SWARM_ADVERTISE_ADDR in /etc/default/swarm-agent",
+        [name(node)],
+    );
+    problem
+        .because(format!(
+            "its advertised address {lost} is no longer on its host"
+        ))
+        .then(remedy)
 }
 
 fn of_log(node: &Node, fault: &LoggedFault) -> Problem {

@@ -6,7 +6,6 @@ use alloc::{
     format,
     vec::Vec,
 };
-use core::net::IpAddr;
 
 use swarm_model::{
     floor,
@@ -70,20 +69,12 @@ fn why_unreachable(problem: Problem, node: &Node) -> Problem {
     }
 
     let (advertised, port) = (manager.addr, manager.addr.port());
-    let is_own = |address: &IpAddr| host.addresses.contains(address);
-    match (node.status.addr).filter(|present| is_own(present) && !is_own(&advertised.ip())) {
-        Some(present) => problem
-            .because(format!(
-                "{UNREACHABLE} at {advertised}, and its host has the address {present} instead"
-            ))
-            .then(Advice::new(
-                "systemctl restart swarm-agent   # on {}, with its present address as SWARM_ADVERTISE_ADDR in /etc/default/swarm-agent",
-                [name(node)],
-            )),
-        None => problem.because(format!(
-            "{UNREACHABLE} at {advertised}, although its agent replies: a firewall blocks {port}/tcp, or the manager's process has ended or hangs"
-        )),
+    if let Some(lost) = host.findings.lost_address {
+        return health::with_lost_address(problem, node, lost);
     }
+    problem.because(format!(
+        "{UNREACHABLE} at {advertised}, although its agent replies: a firewall blocks {port}/tcp, or the manager's process has ended or hangs"
+    ))
 }
 
 /// A node is a manager of a second cluster.

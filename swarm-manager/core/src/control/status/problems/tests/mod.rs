@@ -301,10 +301,9 @@ fn a_failed_move_is_a_problem_until_the_next_decision_about_moves() {
 
 #[test]
 fn a_manager_whose_agent_replies_has_a_blocked_port_or_another_address() {
-    let cause = |address: [u8; 4]| {
+    let cause = |address| {
         let mut lost = node("n1");
-        lost.status.addr = Some(address.into());
-        lost.description.as_mut().unwrap().addresses = [address.into()].into();
+        lost.description.as_mut().unwrap().findings.lost_address = address;
         lost.manager = Some(ManagerStatus {
             raft_id: 1,
             addr: "192.0.2.1:2377".parse().unwrap(),
@@ -318,9 +317,9 @@ fn a_manager_whose_agent_replies_has_a_blocked_port_or_another_address() {
         nodes::of_managers(&seen).remove(0).cause
     };
 
-    assert!(cause([192, 0, 2, 1]).contains("a firewall blocks 2377/tcp"));
+    assert!(cause(None).contains("a firewall blocks 2377/tcp"));
     assert_eq!(
-        cause([192, 0, 2, 9]),
-        "the leader cannot reach it at 192.0.2.1:2377, and its host has the address 192.0.2.9 instead"
+        cause(Some([192, 0, 2, 1].into())),
+        "its advertised address 192.0.2.1 is no longer on its host"
     );
 }
