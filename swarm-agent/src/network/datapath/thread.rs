@@ -10,6 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::{errno::Errno, net::if_::if_indextoname};
+use swarm_agent_core::datapath::LocalInterface;
 use swarm_agent_core::{
     datapath::{
         DesiredMaps, DomainRules, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule,
@@ -267,7 +269,36 @@ impl Plane {
         self.repair_failure = repaired.err().map(|error| {
             format!("its eBPF programs or their pins were removed, and are not restored: {error}")
         });
+        self.warn_of_deleted_veths();
         self.warn();
+    }
+
+    /// A new agent connects every container again, and so creates what is missing.
+    fn warn_of_deleted_veths(&self) {
+        let is_deleted = |veth: &LocalInterface| if_indextoname(veth.ifindex) == Err(Errno::ENXIO);
+        for (owner, attached) in &self.interfaces {
+            let name = match owner {
+                _ if !attached.veths.iter().any(is_deleted) => continue,
+                // The agent repairs the host's own pairs.
+                Owner::Host | Owner::Gateway => continue,
+                Owner::Container(id) => format!("container {id}"),
+                Owner::Task(id) => {
+                    let mut tasks = self
+                        .assignments
+                        .iter()
+                        .flat_map(|all| swarm_model::assignments::tasks(all));
+                    let task = tasks.find(|task| task.id == *id);
+                    format!(
+                        "task {}",
+                        task.map_or_else(|| id.to_string(), |task| task.name())
+                    )
+                }
+            };
+            warn!(
+                finding = "retry",
+                "an interface of {name} was deleted, so it is cut off; a restart of the agent creates it again"
+            );
+        }
     }
 
     /// Before the first assignments the parties have no names, so the counts stay in the maps.

@@ -5,6 +5,7 @@ use std::fs;
 use swarm_tests_netns::{PUBLISHED, Swarm, until_page};
 
 use super::Site;
+use crate::network::underlay::ip;
 
 #[test]
 fn removed_pins_and_an_interface_that_was_set_down_are_repaired() {
@@ -67,5 +68,23 @@ fn a_rule_of_the_host_that_closes_a_published_port_for_every_client_is_named() {
     site.diagnose(1, "node-warning", &["host2", &closed]);
 
     host.exec("nft", &["delete table inet slip"]).unwrap();
+    site.until_healed();
+}
+
+#[test]
+fn a_deleted_veth_is_named_and_a_restart_of_the_agent_restores_it() {
+    let mut site = Site::on(Swarm::up(1).unwrap());
+    let only = site.swarm.start("only", 1, "--publish=8090:80").unwrap();
+    ip(&only.netns(), "link delete eth0");
+    site.diagnose(
+        1,
+        "node-warning",
+        &["interface of task only.1", "restart of the agent"],
+    );
+
+    let host = site.swarm.lab.host_mut(1);
+    host.kill_agent().unwrap();
+    host.spawn_agent().unwrap();
+    until_page(&site.swarm.lab.client(), (site.swarm.manager().ip(), 8090)).unwrap();
     site.until_healed();
 }
