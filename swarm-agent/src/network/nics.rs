@@ -2,10 +2,14 @@
 //! change while the agent runs: an address moves to another host, an interface is recreated, a VPN
 //! comes up.
 
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    time::Duration,
+};
 
 use swarm_agent_core::datapath::HostNetwork;
 use swarm_agent_datapath::enable_fib_lookup;
+use swarm_agent_net::host_pair::source_for;
 use swarm_agent_net::{NetError, Netlink, NetlinkMonitor};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -19,6 +23,10 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The longest time between two readings. No event reports a change of the firewall, or of what is
 /// only warned of.
 const REREAD: Duration = Duration::from_secs(30);
+/// The same while the default route is missing.
+const RECHECK: Duration = Duration::from_secs(5);
+/// An address that only a default route covers (RFC 7600). Nothing is sent there.
+const DUMMY_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 
 /// Passes every change on to the data plane until that is unloaded.
 pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, advertised: IpAddr) {
@@ -46,6 +54,7 @@ struct Watcher {
     /// The address at which other hosts reach this one. Behind a NAT it is none of the host's own.
     advertised: IpAddr,
     was_ours: bool,
+    had_default_route: bool,
 }
 
 impl Watcher {
@@ -56,6 +65,7 @@ impl Watcher {
             firewall: firewall::Reader::default(),
             advertised,
             was_ours: false,
+            had_default_route: false,
         }
     }
 
@@ -73,8 +83,13 @@ impl Watcher {
                 Ok(network) => self.update(network).await,
                 Err(error) => Err(DataPlaneError::Kernel(error.to_string())),
             };
+            let pause = if self.has_lost_default_route() {
+                RECHECK
+            } else {
+                REREAD
+            };
             let is_open = match updated {
-                Ok(()) => timeout(REREAD, changes.next()).await.unwrap_or(true),
+                Ok(()) => timeout(pause, changes.next()).await.unwrap_or(true),
                 Err(DataPlaneError::Down) => return Err(DataPlaneError::Down),
                 Err(error) => {
                     warn!(finding = "retry", %error, "cannot update the data plane with the host's interfaces; retrying");
@@ -116,6 +131,20 @@ impl Watcher {
         }
         self.known = Some(network);
         Ok(())
+    }
+
+    /// Warns if so. A host that has never had such a route needs none.
+    fn has_lost_default_route(&mut self) -> bool {
+        let has_route = source_for(DUMMY_ADDRESS.into()).is_ok();
+        self.had_default_route |= has_route;
+        let is_lost = self.had_default_route && !has_route;
+        if is_lost {
+            warn!(
+                finding = "retry",
+                "the host has lost its default route, so clients and servers in other networks are cut off; restore it, or restart the agent if that is meant"
+            );
+        }
+        is_lost
     }
 
     /// Whether the advertised address was one of the host's own before and no longer is.

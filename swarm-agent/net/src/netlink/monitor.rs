@@ -1,5 +1,5 @@
 //! Netlink notifications about the interfaces and addresses of a namespace, and about the
-//! forwarding settings of its loopback interface, and about its routing rules, local routes and
+//! forwarding settings of its loopback interface, and about its routing rules, local and default routes, and
 //! IPsec policies.
 
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl NetlinkMonitor {
         namespace.run_in_async(open).await?
     }
 
-    /// As [`Self::open`], and for routing rules, local routes and IPsec policies too.
+    /// As [`Self::open`], and for routing rules, local and default routes, and IPsec policies too.
     pub fn with_rules() -> Result<Self, NetError> {
         Ok(Self {
             ipsec: xfrm::subscribe().map_err(subscribe_failed)?,
@@ -106,7 +106,7 @@ impl NetlinkMonitor {
                 }
                 // A flood of other routes may overrun the socket, and is no change.
                 Some(message) = OptionFuture::from(self.routes.as_ref().map(TokioSocket::recv_from_full)) => {
-                    Some(message.is_ok_and(|(bytes, _)| is_local_route(&bytes)))
+                    Some(message.is_ok_and(|(bytes, _)| is_local_or_default_route(&bytes)))
                 }
                 // An error says that notifications were lost.
                 Some(_) = OptionFuture::from(self.ipsec.as_ref().map(TokioSocket::recv_from_full)) => Some(true),
@@ -155,9 +155,10 @@ fn is_about_loopback(message: &[u8]) -> bool {
     message.get(24..28) == Some(&LOOPBACK.to_ne_bytes())
 }
 
-/// `message`: `RTM_NEWROUTE` or `RTM_DELROUTE`. `rtm_type` is the eighth byte after `struct nlmsghdr`.
-fn is_local_route(message: &[u8]) -> bool {
-    message.get(23) == Some(&RTN_LOCAL)
+/// `message`: `RTM_NEWROUTE` or `RTM_DELROUTE`. `rtm_dst_len` is the second byte after
+/// `struct nlmsghdr`, and `rtm_type` the eighth.
+fn is_local_or_default_route(message: &[u8]) -> bool {
+    message.get(23) == Some(&RTN_LOCAL) || message.get(17) == Some(&0)
 }
 
 fn subscribe_failed(source: io::Error) -> NetError {

@@ -1,4 +1,4 @@
-//! Another machine with a node's address, and a manager that loses its own.
+//! Another machine with a node's address, and hosts that lose their address or their route.
 
 use anyhow::ensure;
 use swarm_testkit::{
@@ -60,5 +60,17 @@ fn a_manager_whose_host_gets_another_address_is_named_until_it_has_the_old_one_a
     .unwrap();
 
     replace(&new, &old);
+    site.until_healed();
+}
+
+#[test]
+fn a_host_that_loses_its_default_route_is_named() {
+    let site = Site::on(Swarm::up(1).unwrap());
+    let host = site.swarm.manager();
+    let route = host.exec("ip", &["route", "show", "default"]).unwrap();
+    ip(host.netns(), "route delete default");
+    site.diagnose(1, "node-warning", &["host1", "lost its default route"]);
+
+    ip(host.netns(), &format!("route add {}", route.trim()));
     site.until_healed();
 }
