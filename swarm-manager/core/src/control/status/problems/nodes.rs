@@ -73,7 +73,7 @@ fn why_unreachable(problem: Problem, node: &Node) -> Problem {
         return health::with_lost_address(problem, node, lost);
     }
     problem.because(format!(
-        "{UNREACHABLE} at {advertised}, although its agent replies: a firewall blocks {port}/tcp, or the manager's process has ended or hangs"
+        "{UNREACHABLE} at {advertised}, although its agent replies: a firewall blocks {port}/tcp, its link is saturated, or the manager's process has ended or hangs"
     ))
 }
 
