@@ -11,7 +11,6 @@ use std::{
 };
 
 use nix::{errno::Errno, net::if_::if_indextoname};
-use swarm_agent_core::datapath::LocalInterface;
 use swarm_agent_core::{
     datapath::{
         DesiredMaps, DomainRules, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule,
