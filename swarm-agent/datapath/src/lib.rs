@@ -57,7 +57,7 @@ pub use maps::grants::{GrantError, GrantMaps, open_servers};
 pub use maps::pressure::MapPressure;
 pub use maps::ring::Ring;
 pub use maps::store::MapStore;
-pub use programs::links::AttachMode;
+pub use programs::links::{AttachMode, interface_name};
 pub use programs::loader::OBJECT;
 pub use programs::sizes::CONNTRACK_MAX_RANGE;
 pub use programs::tables::link_tables;

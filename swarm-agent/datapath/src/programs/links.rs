@@ -393,7 +393,7 @@ fn is_existing(error: &tc::TcError) -> bool {
 ///
 /// nix 0.32 compares if_indextoname(3)'s result with -1 instead of NULL and gives an empty name for
 /// an index that does not exist; no interface has one.
-pub(crate) fn interface_name(ifindex: u32) -> Result<String, DataPathError> {
+pub fn interface_name(ifindex: u32) -> Result<String, DataPathError> {
     let name = if_indextoname(ifindex).ok().filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| DataPathError::NoInterface {
         ifindex,

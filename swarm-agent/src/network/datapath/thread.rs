@@ -10,7 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use nix::{errno::Errno, net::if_::if_indextoname};
 use swarm_agent_core::{
     datapath::{
         DesiredMaps, DomainRules, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule,
@@ -274,7 +273,8 @@ impl Plane {
 
     /// A new agent connects every container again, and so creates what is missing.
     fn warn_of_deleted_veths(&self) {
-        let is_deleted = |veth: &LocalInterface| if_indextoname(veth.ifindex) == Err(Errno::ENXIO);
+        let is_deleted =
+            |veth: &LocalInterface| swarm_agent_datapath::interface_name(veth.ifindex).is_err();
         for (owner, attached) in &self.interfaces {
             let name = match owner {
                 _ if !attached.veths.iter().any(is_deleted) => continue,
