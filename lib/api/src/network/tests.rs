@@ -273,8 +273,8 @@ fn options_of_the_ipam_driver_come_back_and_are_named_in_a_warning() {
 #[test]
 fn an_overlay_mtu_above_the_limit_gets_a_warning() {
     for (mtu, count) in [("1450", 0), ("8951", 1)] {
-        let spec = NetworkSpec {
-            driver: NetworkDriver::Overlay,
+        let spec = types::NetworkSpec {
+            driver: types::NetworkDriver::Overlay,
             options: [(swarm_model::network_options::MTU.into(), mtu.into())].into(),
             ..Default::default()
         };
