@@ -162,7 +162,8 @@ fn egress_rules_keep_the_published_port_of_a_server_on_the_same_network() {
         "egress.suggested=outside:443/tcp"
     );
     let counted = [audited("db", "10.0.0.11", 8081)];
-    assert_eq!(labels(&[AUDIT], &edges, &counted), both);
+    let by_address = both.replace("nodes", "10.0.0.11");
+    assert_eq!(labels(&[AUDIT], &edges, &counted), by_address);
 }
 
 #[test]
