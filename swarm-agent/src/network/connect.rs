@@ -57,6 +57,23 @@ pub(crate) struct Dns {
     pub(crate) nameservers: Vec<String>,
 }
 
+/// The ingress network does without IPv6, because the routing mesh translates to IPv4.
+fn warn_if_too_narrow_for_ipv6(spec: &EndpointSpec, mtu: u32) {
+    for interface in &spec.interfaces {
+        let mtu = interface.mtu(mtu);
+        if let Some(name) = (interface.network.as_ref()).and_then(|id| spec.network_names.get(id))
+            && interface.ipv6.is_some()
+            && mtu < MIN_IPV6_MTU
+        {
+            warn!(
+                finding = "restart",
+                "tasks have no IPv6 on the network {name}, because its MTU on this node is {mtu}; raise the NIC's MTU by {}",
+                MIN_IPV6_MTU - mtu
+            );
+        }
+    }
+}
+
 impl Network {
     /// Connects a container, and returns the path of its network namespace. After a failure or a
     /// cancellation, [`Self::disconnect`] removes what was made. A standalone container that is
@@ -66,7 +83,7 @@ impl Network {
         if self.plane.needs().borrow().lowers_mtu() {
             endpoint.spec.encrypt_overlays();
         }
-        self.warn_if_too_narrow_for_ipv6(&endpoint.spec, mtu);
+        warn_if_too_narrow_for_ipv6(&endpoint.spec, mtu);
         (endpoint.spec.limit_ipv6(sysctl::has_ipv6(), mtu)).map_err(NetworkError::NoIpv6)?;
         let (owner, wanted) = (&endpoint.spec.owner, sandbox(&endpoint.spec, mtu));
         let former = (self.endpoints.lock().get(owner)).and_then(|known| known.applied.clone());
@@ -91,26 +108,6 @@ impl Network {
         self.register(owner).await?;
         NetnsDir::open(self.options.namespaces_dir())?.ensure(owner.name())?;
         Ok(self.plugins.attach(begun).await?)
-    }
-
-    /// The ingress network does without IPv6, because the routing mesh translates to IPv4.
-    fn warn_if_too_narrow_for_ipv6(&self, spec: &EndpointSpec, mtu: u32) {
-        let assignments = self.assignments().borrow().clone();
-        for interface in &spec.interfaces {
-            let network = (interface.network.as_ref()).and_then(|id| assignments.network(id));
-            let mtu = interface.mtu(mtu);
-            if let Some(network) = network.filter(|network| !network.spec.ingress)
-                && interface.ipv6.is_some()
-                && mtu < MIN_IPV6_MTU
-            {
-                let name = &network.spec.annotations.name;
-                warn!(
-                    finding = "restart",
-                    "tasks have no IPv6 on the network {name}, because its MTU on this node is {mtu}; raise the NIC's MTU by {}",
-                    MIN_IPV6_MTU - mtu
-                );
-            }
-        }
     }
 
     /// Takes over a running standalone container without changing its namespace or loading the

@@ -95,6 +95,7 @@ async fn connect(network: &Network, owner: &Owner) -> (Netns, Ipv4Addr) {
             interfaces: vec![InterfaceSpec::local(address, subnet, gateway)],
             sysctls: BTreeMap::new(),
             has_net_admin: false,
+            network_names: BTreeMap::new(),
         },
         dns: Some(Dns {
             names: Arc::new(SharedNames::new(names)),

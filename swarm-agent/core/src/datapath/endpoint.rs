@@ -63,6 +63,8 @@ pub struct EndpointSpec {
     pub sysctls: BTreeMap<String, String>,
     /// Whether the container has the capability `NET_ADMIN`.
     pub has_net_admin: bool,
+    /// The names of a task's networks, except the ingress network.
+    pub network_names: BTreeMap<NetworkId, String>,
 }
 
 /// Which network namespace a container uses.

@@ -81,7 +81,15 @@ pub fn task_endpoint(
             sysctls.extend(network_options::sysctls(options, &interface.name));
         }
     }
+    let attached = task
+        .attachments
+        .iter()
+        .filter_map(|attached| networks.get(&attached.network));
+    let named = attached.filter(|network| !network.spec.ingress);
     EndpointSpec {
+        network_names: named
+            .map(|network| (network.id.clone(), network.spec.annotations.name.clone()))
+            .collect(),
         owner: Owner::Task(task.id.clone()),
         mode: if uses_host_network(task) {
             NetworkMode::Host

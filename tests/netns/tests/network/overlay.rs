@@ -11,7 +11,7 @@ use swarm_testkit::{
     traffic::{UdpEcho, bulk, udp_round_trip},
     wait,
 };
-use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, api};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 #[test]
 fn tasks_on_two_hosts_reach_each_other_and_large_transfers_arrive_complete() {
@@ -87,30 +87,6 @@ fn tasks_use_the_mtu_of_a_narrow_underlay() {
     for (from, to) in [(&one, &two), (&two, &one)] {
         bulk(&from.netns, to, 16 << 20).unwrap();
     }
-}
-
-#[test]
-fn tasks_keep_their_network_through_an_mtu_too_low_for_ipv6_and_back() -> anyhow::Result<()> {
-    let mut swarm = Swarm::up(1)?;
-    swarm.run("network create --driver=overlay --ipv6 app")?;
-    let web = swarm.start("web", 1, &format!("--network=app --publish={PUBLISHED}:80"))?;
-    for (mtu, has_ipv6) in [("1300", false), ("1500", true)] {
-        let host = swarm.lab.host_mut(1);
-        host.exec("ip", &["link", "set", "eth0", "mtu", mtu])?;
-        host.kill_agent()?;
-        host.spawn_agent()?;
-
-        wait::until("the task to follow the MTU", CONVERGE_TIMEOUT, || {
-            let addresses = web.exec(&["ip", "-6", "address", "show", "scope", "global"])?;
-            anyhow::ensure!(addresses.contains("inet6") == has_ipv6, "{addresses}");
-            let problems = api::get(swarm.manager(), "/swarm.v1/problems")?.to_string();
-            let is_reported = problems.contains("no IPv6 on the network app");
-            anyhow::ensure!(is_reported != has_ipv6, "{problems}");
-            web.resolve("web")
-        })?;
-        swarm.until_served()?;
-    }
-    Ok(())
 }
 
 /// tcpdump on a host's underlay interface.

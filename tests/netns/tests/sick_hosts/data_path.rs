@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use swarm_tests_netns::{PUBLISHED, Swarm, until_page};
+use swarm_testkit::wait;
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, api, until_page};
 
 use super::Site;
 use crate::network::underlay::ip;
@@ -87,4 +88,28 @@ fn a_deleted_veth_is_named_and_a_restart_of_the_agent_restores_it() {
     host.spawn_agent().unwrap();
     until_page(&site.swarm.lab.client(), (site.swarm.manager().ip(), 8090)).unwrap();
     site.until_healed();
+}
+
+#[test]
+fn tasks_keep_their_network_through_an_mtu_too_low_for_ipv6_and_back() -> anyhow::Result<()> {
+    let mut swarm = Swarm::up(1)?;
+    swarm.run("network create --driver=overlay --ipv6 app")?;
+    let web = swarm.start("web", 1, &format!("--network=app --publish={PUBLISHED}:80"))?;
+    for (mtu, has_ipv6) in [("1300", false), ("1500", true)] {
+        let host = swarm.lab.host_mut(1);
+        host.exec("ip", &["link", "set", "eth0", "mtu", mtu])?;
+        host.kill_agent()?;
+        host.spawn_agent()?;
+
+        wait::until("the task to follow the MTU", CONVERGE_TIMEOUT, || {
+            let addresses = web.exec(&["ip", "-6", "address", "show", "scope", "global"])?;
+            anyhow::ensure!(addresses.contains("inet6") == has_ipv6, "{addresses}");
+            let problems = api::get(swarm.manager(), "/swarm.v1/problems")?.to_string();
+            let is_reported = problems.contains("no IPv6 on the network app");
+            anyhow::ensure!(is_reported != has_ipv6, "{problems}");
+            web.resolve("web")
+        })?;
+        swarm.until_served()?;
+    }
+    Ok(())
 }

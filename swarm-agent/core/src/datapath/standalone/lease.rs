@@ -206,6 +206,7 @@ pub fn arrange(
         interfaces: Vec::new(),
         sysctls: sysctls.clone(),
         has_net_admin,
+        network_names: BTreeMap::new(),
     };
     spec.sysctls.retain(|name, _| name.starts_with("net."));
     for (index, lease) in leases.iter_mut().enumerate() {
