@@ -7,7 +7,7 @@ use swarm_tests_sim::{Feature, Options, Outcome, Sabotage, run};
 /// The third seed has tiny transactions.
 const SEEDS: Range<u64> = 0..4;
 /// Together these seeds meet every case that the test of the mixed scenario requires.
-const MIXED_GATE_SEEDS: [u64; 9] = [1, 158, 165, 171, 176, 187, 196, 203, 215];
+const MIXED_GATE_SEEDS: [u64; 10] = [1, 14, 158, 165, 171, 176, 187, 196, 203, 215];
 
 pub(super) fn outcome(feature: Feature, seed: u64, sabotage: Option<Sabotage>) -> Outcome {
     run(Options {
