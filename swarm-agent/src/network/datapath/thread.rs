@@ -20,9 +20,9 @@ use swarm_agent_core::{
 };
 use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure, VerifyReport};
 use swarm_model::{
-    assignments::{Assignment, Assignments},
+    assignments::{self, Assignment, Assignments},
     labels::table::INGRESS_HOOK,
-    types::{Condition, ConditionKind, Labels, NodeDescription},
+    types::{Condition, ConditionKind, Labels, NodeDescription, Task},
 };
 use tracing::{error, warn};
 
@@ -285,12 +285,9 @@ impl Plane {
                     let mut tasks = self
                         .assignments
                         .iter()
-                        .flat_map(|all| swarm_model::assignments::tasks(all));
+                        .flat_map(|all| assignments::tasks(all));
                     let task = tasks.find(|task| task.id == *id);
-                    format!(
-                        "task {}",
-                        task.map_or_else(|| id.to_string(), |task| task.name())
-                    )
+                    format!("task {}", task.map_or_else(|| id.to_string(), Task::name))
                 }
             };
             warn!(
