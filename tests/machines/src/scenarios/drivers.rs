@@ -93,20 +93,45 @@ fn rewire(
 fn check_tc(run: &Run, swarm: &Swarm, interface: &str) {
     const OFFLOADS: &str = "ethtool -k eth0 | grep -cE '^(tx-checksumming|tcp-segmentation-offload|generic-receive-offload): on'";
     let name = |text| format!("{interface}: {text}");
-    run.report
-        .check(&name("tc forwards full-size frames with offloads"), || {
+    run.report.check(
+        &name("the network test passes, or its advice helps"),
+        || {
             swarm.worker.prints(OFFLOADS, "3")?;
-            let mut stream = run.until("an echo", || connect(run, &swarm.worker))?;
-            let (forwarded, payload) = echo_long(&swarm.worker, &mut stream)?;
-            ensure!(
-                forwarded.tc_requests.bytes >= payload,
-                "tc has not forwarded {payload} bytes"
-            );
-            Ok(())
-        });
-    run.report.check(&name("the network test passes"), || {
-        swarm.manager.sh("swarm-manager network test").map(drop)
+            test_network(swarm)
+        },
+    );
+    run.report.check(&name("tc forwards full-size frames"), || {
+        let mut stream = run.until("an echo", || connect(run, &swarm.worker))?;
+        let (forwarded, payload) = echo_long(&swarm.worker, &mut stream)?;
+        ensure!(
+            forwarded.tc_requests.bytes >= payload,
+            "tc has not forwarded {payload} bytes"
+        );
+        Ok(())
     });
+}
+
+/// QEMU's igb breaks offloaded checksums inside VXLAN. Such a failure counts as the NIC's only if the
+/// kernel's own VXLAN suffers too.
+fn test_network(swarm: &Swarm) -> anyhow::Result<()> {
+    const TEST: &str = "swarm-manager network test";
+    let Err(failure) = swarm.manager.sh(TEST) else {
+        return Ok(());
+    };
+    let report = failure.to_string();
+    let problem = report
+        .lines()
+        .find(|line| line.starts_with("checksum-offload:"));
+    let advice = problem.and_then(|line| line.split('`').nth(1));
+    let advice = advice.with_context(|| report.clone())?;
+    ensure!(
+        !uplink::kernel_vxlan_carries_tcp([&swarm.manager, &swarm.worker])?,
+        "only our VXLAN fails: {report}"
+    );
+
+    note(&format!("the kernel's VXLAN fails too; running {advice}"));
+    swarm.worker.sh(advice)?;
+    swarm.manager.sh(TEST).map(drop)
 }
 
 fn check_driver(run: &Run, machine: &Machine, driver: &str) {

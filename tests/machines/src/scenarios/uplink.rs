@@ -1,4 +1,5 @@
-//! Interfaces on top of a machine's `eth0`: a bond that takes its address, and a VLAN to another machine.
+//! Interfaces on top of a machine's `eth0`: a bond that takes its address, and a VLAN or a VXLAN to
+//! another machine.
 
 use anyhow::{Result, ensure};
 
@@ -50,4 +51,23 @@ pub(super) fn remove_vlan(ends: [&Machine; 2], carried: usize) -> Result<()> {
         ensure!(sent >= carried, "the VLAN has sent only {sent} bytes");
     }
     Ok(())
+}
+
+/// Whether the second machine reaches the first one's sshd through the kernel's VXLAN. ARP must pass.
+pub(super) fn kernel_vxlan_carries_tcp(ends: [&Machine; 2]) -> Result<bool> {
+    for (number, [machine, peer]) in (1..).zip([ends, [ends[1], ends[0]]]) {
+        machine.sh(&format!(
+            "ip link add control up type vxlan id 9 dstport 8472 noudpcsum remote {} dev eth0
+            ip addr add 192.168.99.{number}/24 dev control",
+            peer.address
+        ))?;
+    }
+    let banner = ends[1].sh("timeout 10 bash -c 'head -c 3 </dev/tcp/192.168.99.1/22' || true");
+    let neighbour = ends[1].sh("ip neigh show 192.168.99.1");
+    for machine in ends {
+        machine.sh("ip link delete control")?;
+    }
+
+    ensure!(neighbour?.contains("lladdr"), "not even ARP passes");
+    Ok(banner? == "SSH")
 }
