@@ -20,7 +20,7 @@ enum Source {
     Tree(&'static str),
 }
 
-/// Who needs it, its binary or the path of a library, its source and its purpose.
+/// A tool: the job that needs it, its binary or a library's path, its source and its purpose.
 type Tool = (Need, &'static str, Source, &'static str);
 
 #[rustfmt::skip]

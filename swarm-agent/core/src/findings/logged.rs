@@ -15,7 +15,7 @@ const RETRY_MARGIN: Duration = Duration::from_secs(15);
 /// The longest pause between two failures that belong to one fault.
 const LONGEST_RETRY: Duration = Duration::from_mins(11);
 
-/// What happens after a warning.
+/// The agent's next step after a warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sequel {
     /// The agent does not try again, so the fault lasts until its restart.
@@ -39,7 +39,7 @@ impl Sequel {
 
 #[derive(Debug)]
 struct Series {
-    /// That of the first warning, because each change of a finding is a write to the Raft log.
+    /// The first warning's text, because each change of a finding is a write to the Raft log.
     text: String,
     sequel: Sequel,
     first: Duration,

@@ -30,11 +30,11 @@ enum Uplink {
 /// A second public address, for a load balancer or for failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SecondAddress {
-    /// It is routed to the host, which has a route of type `local` for it.
+    /// An address that is routed to the host, which has a route of type `local` for it.
     LocalRoute,
-    /// It is routed to the host, which has it as a further /32 on its public NIC.
+    /// An address that is routed to the host, which has it as a further /32 on its public NIC.
     Floating,
-    /// The router translates it to a further private address on the public NIC.
+    /// An address that the router translates to a further private address on the public NIC.
     Anchor,
 }
 
@@ -252,7 +252,7 @@ const fn second_address(host: &Host) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, host.ip().octets()[3])
 }
 
-/// It is lower than every other address of the host.
+/// A host's anchor address, which is lower than all its others.
 const fn anchor(host: &Host) -> Ipv4Addr {
     Ipv4Addr::new(10, 10, 0, host.ip().octets()[3])
 }
