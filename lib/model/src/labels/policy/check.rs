@@ -243,10 +243,13 @@ fn outbound(from: &End, to: Party<'_>, ports: Ports) -> Judged {
     }
     let policy = (from.member()).and_then(|it| Policy::egress(&it.service.labels));
     let mut rules = policy.iter().flat_map(|it| &it.rules);
-    // A name and an address do not show whether they stand for one server.
+    // Only a lookup shows whether two names, or a name and an address, stand for one server.
     let doubt = rules.find_map(|rule| match (&rule.selector, to) {
         _ if !rule.ports.cover(ports) => None,
         (Selector::Domain(_), Party::Outside(Some(_))) => Some("an allowed name resolves to it"),
+        (Selector::Domain(_), Party::Named(_)) => {
+            Some("it is a CNAME, SRV or MX target of an allowed name")
+        }
         (Selector::Range(_), Party::Named(_)) if policy.as_ref()?.forwards_any_name() => {
             Some("it resolves to an allowed address")
         }

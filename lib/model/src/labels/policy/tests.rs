@@ -116,6 +116,30 @@ fn a_way_through_a_published_port_depends_on_both_ends_and_on_the_allow_lists() 
 }
 
 #[test]
+fn a_name_without_a_rule_may_be_the_target_of_an_allowed_one_on_that_rules_ports() {
+    let client = End::Service(Member {
+        service: named("cli", &[(EGRESS, "www.example.org:443")]),
+        ..Member::default()
+    });
+    let verdicts = [443, 80].map(|port| {
+        let server = End::Named("edge.example.net".into());
+        let ports = Ports::single(Protocol::Tcp, port);
+        Swarm::default()
+            .ways(&client, &server, ports)
+            .remove(0)
+            .verdict
+    });
+
+    assert_eq!(
+        verdicts,
+        [
+            "denied: no rule allows it, unless it is a CNAME, SRV or MX target of an allowed name",
+            "denied: no rule allows it"
+        ]
+    );
+}
+
+#[test]
 fn a_rule_that_cannot_be_read_is_refused() {
     for (label, value, expected) in [
         (
