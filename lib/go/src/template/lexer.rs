@@ -1,6 +1,7 @@
 //! Splits a template into text and the tokens of its actions.
 
-use alloc::{borrow::ToOwned, format, string::String, vec::Vec};
+use alloc::{borrow::ToOwned, format, string::String, vec, vec::Vec};
+use core::str::Chars;
 
 use super::TemplateError;
 
@@ -208,24 +209,55 @@ impl<'a> Lexer<'a> {
 
     fn quoted(&self, quote: char) -> Result<(TokenKind, usize), TemplateError> {
         let rest = self.rest();
-        let mut text = String::new();
-        let mut letters = rest.char_indices().skip(1);
-        while let Some((at, letter)) = letters.next() {
+        let mut bytes = Vec::new();
+        let mut letters = rest[1..].chars();
+        while let Some(letter) = letters.next() {
             match letter {
-                c if c == quote => return Ok((TokenKind::Quoted(text), at + 1)),
-                '\\' if quote == '"' => match letters.next().map(|(_, c)| c) {
-                    Some('n') => text.push('\n'),
-                    Some('t') => text.push('\t'),
-                    Some('r') => text.push('\r'),
-                    Some(c @ ('"' | '\\' | '\'')) => text.push(c),
-                    _ => return Err(self.error("invalid escape in quoted string")),
-                },
+                _ if letter == quote => {
+                    let text = String::from_utf8_lossy(&bytes).into_owned();
+                    return Ok((TokenKind::Quoted(text), rest.len() - letters.as_str().len()));
+                }
+                '\\' if quote == '"' => {
+                    let invalid = || self.error("invalid escape in quoted string");
+                    bytes.extend(escape(&mut letters).ok_or_else(invalid)?);
+                }
                 '\n' if quote == '"' => break,
-                other => text.push(other),
+                _ => bytes.extend(letter.encode_utf8(&mut [0; 4]).as_bytes()),
             }
         }
         Err(self.error("unterminated quoted string"))
     }
+}
+
+/// Reads the escape sequence after a backslash, as Go's `strconv.UnquoteChar` does. An octal or `\x`
+/// sequence is one byte, and several may make up a character.
+fn escape(letters: &mut Chars<'_>) -> Option<Vec<u8>> {
+    let first = letters.next()?;
+    let mut number = |start: u32, digits: u32, radix: u32| {
+        (0..digits).try_fold(start, |value, _| {
+            Some(value * radix + letters.next()?.to_digit(radix)?)
+        })
+    };
+
+    let byte = match first {
+        'a' => 0x07,
+        'b' => 0x08,
+        't' => 0x09,
+        'n' => 0x0a,
+        'v' => 0x0b,
+        'f' => 0x0c,
+        'r' => 0x0d,
+        '"' | '\\' | '\'' => u32::from(first),
+        '0'..='7' => number(first.to_digit(8)?, 2, 8)?,
+        'x' => number(0, 2, 16)?,
+        'u' | 'U' => {
+            let digits = if first == 'u' { 4 } else { 8 };
+            let letter = char::from_u32(number(0, digits, 16)?)?;
+            return Some(String::from(letter).into_bytes());
+        }
+        _ => return None,
+    };
+    Some(vec![u8::try_from(byte).ok()?])
 }
 
 /// Whether an action begins with the trim marker `- `.

@@ -29,6 +29,8 @@ fn templates_print_what_gos_print() {
         ("{{js `a='<\"ü\\\n`}}", r#"a\u003D\'\u003C\"ü\\\u000A"#),
         ("{{`a b&ü/~` | urlquery}}", "a+b%26%C3%BC%2F~"),
         ("{{urlquery 1 2 .ID}}", "1+2abc"),
+        (r#"{{"\u00fc\U0001F600\xc3\xbc"}}"#, "ü😀ü"),
+        (r#"{{"\033[1m\a\v\t\"\\"}}"#, "\x1b[1m\x07\x0b\t\"\\"),
         ("{{.ID}}-{{.Spec.Name}}", "abc-web"),
         ("{{ .Spec.Labels }}", "map[a:1 b:2]"),
         ("{{.Spec.Labels.a}}", "1"),
@@ -116,6 +118,18 @@ fn a_wrong_template_is_refused_with_its_place() {
              incompatible types for comparison",
         ),
         ("{{\"a}}", "template: :1: unterminated quoted string"),
+        (
+            r#"{{"\400"}}"#,
+            "template: :1: invalid escape in quoted string",
+        ),
+        (
+            r#"{{"\ud800"}}"#,
+            "template: :1: invalid escape in quoted string",
+        ),
+        (
+            r#"{{"\x4"}}"#,
+            "template: :1: invalid escape in quoted string",
+        ),
     ] {
         assert_eq!(
             render(source).unwrap_err().to_string(),
