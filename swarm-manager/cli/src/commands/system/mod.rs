@@ -239,10 +239,14 @@ async fn events(app: &mut App, matches: &Matches) -> Outcome {
     .await
 }
 
-/// Lets templates use Go's names of an event's fields, as `.TimeNano` for `timeNano`.
+/// Lets templates use Go's names of an event's fields, as `.TimeNano` for `timeNano`. Three fields
+/// are empty except for containers and images.
 fn as_structure(mut event: Value) -> Value {
     if let Value::Object(fields) = &mut event {
-        fields.insert(ABSENT.to_owned(), Value::Object(Map::new()));
+        let optional = ["Status", "ID", "From"].into_iter();
+        let absent = optional.filter(|name| !fields.contains_key(&name.to_lowercase()));
+        let absent: Map<_, _> = absent.map(|name| (name.into(), "".into())).collect();
+        fields.insert(ABSENT.to_owned(), Value::Object(absent));
     }
     event
 }
@@ -334,5 +338,16 @@ mod tests {
         let template = Template::parse("{{.Scope}} {{.Time}} {{.TimeNano}} {{json .}}").unwrap();
         let text = template.execute(&as_structure(event.clone()), Mode::Rows);
         assert_eq!(text.unwrap(), format!("swarm 1 2 {event}"));
+    }
+
+    #[test]
+    fn the_fields_of_a_containers_event_are_empty_in_others() {
+        let template = Template::parse("{{.Status}}/{{.ID}}/{{.From}}").unwrap();
+        let events = [
+            json!({"status": "start", "id": "abc", "from": "nginx"}),
+            json!({"Type": "service"}),
+        ];
+        let texts = events.map(|event| template.execute(&as_structure(event), Mode::Rows).unwrap());
+        assert_eq!(texts, ["start/abc/nginx", "//"]);
     }
 }
