@@ -45,7 +45,8 @@ impl<S: Subscriber> Layer<S> for Recorder {
         let mut warning = Warning::default();
         event.record(&mut warning);
 
-        let (place, sequel) = (event.metadata().name(), Sequel::named(&warning.finding));
+        let place = event.metadata().name();
+        let sequel = Sequel::named(&warning.finding);
         let text = warning.message + &warning.fields;
         WARNINGS.lock().note(place, sequel, text, START.elapsed());
     }

@@ -320,7 +320,8 @@ impl Fixture {
         ifindex: u32,
         packet: &[u8],
     ) -> Result<(i32, Vec<u8>)> {
-        let (context, mut out) = (context_on(ifindex), vec![0_u8; packet.len() + 256]);
+        let context = context_on(ifindex);
+        let mut out = vec![0_u8; packet.len() + 256];
         // SAFETY: a struct of integers, that of this command in `bpf_attr`.
         let mut test: bpf_attr__bindgen_ty_7 = unsafe { std::mem::zeroed() };
         test.prog_fd = self.program(name)?.fd()?.as_fd().as_raw_fd().try_into()?;
@@ -332,7 +333,8 @@ impl Fixture {
         test.ctx_in = context.as_ptr() as u64;
         test.ctx_size_in = context.len().try_into()?;
 
-        let (command, size) = (bpf_cmd::BPF_PROG_TEST_RUN as u32, size_of_val(&test));
+        let command = bpf_cmd::BPF_PROG_TEST_RUN as u32;
+        let size = size_of_val(&test);
         // SAFETY: the buffers are as long as said, and live until the call has ended.
         Errno::result(unsafe { libc::syscall(libc::SYS_bpf, command, &raw mut test, size) })?;
         out.truncate(test.data_size_out.try_into()?);

@@ -52,7 +52,8 @@ fn compare(seed: u64) -> usize {
     cluster::fill(0, &mut kernel).unwrap();
     setup.fill(0, &mut kernel).unwrap();
     let checks_sums = KernelVersion::current().unwrap() >= CHECKS_SUMS;
-    let (mut packets, mut summed) = (0, 0);
+    let mut packets = 0;
+    let mut summed = 0;
     for (at, event) in events.iter().enumerate() {
         match event {
             Event::Table(service, backends) => {

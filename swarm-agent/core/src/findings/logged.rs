@@ -116,7 +116,8 @@ mod tests {
             !logged.faults(now).is_empty()
         };
         let seconds: Vec<u64> = (0..3600).filter(stands).collect();
-        let (first, last) = (*seconds.first()?, *seconds.last()?);
+        let first = *seconds.first()?;
+        let last = *seconds.last()?;
         assert_eq!(seconds.len() as u64, last - first + 1, "it blinks");
         Some((first, last))
     }

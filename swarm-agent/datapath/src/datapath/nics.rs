@@ -70,7 +70,8 @@ impl DataPath {
     }
 
     fn attach_nic(&mut self, nic: Nic) -> Result<(), DataPathError> {
-        let (underlay, tunnel) = (Hook::Underlay(nic.ifindex), Hook::Tunnel(nic.ifindex));
+        let underlay = Hook::Underlay(nic.ifindex);
+        let tunnel = Hook::Tunnel(nic.ifindex);
         let name = loader::UNDERLAY_INGRESS;
         self.links
             .attach(&mut self.programs.classifier(name)?, name, underlay)?;

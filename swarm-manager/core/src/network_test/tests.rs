@@ -86,7 +86,8 @@ fn probe(test: &NetworkTest, has_tunnels: bool, wire: Wire) -> Vec<Outcome> {
             };
             let source = at.counterpart().address(members[from].request.number);
             let (source, length) = (SocketAddrV4::new(source, 1012), sent.payload.len() + 28);
-            let (sender, receiver) = (&members[from].name, &members[to].name);
+            let sender = &members[from].name;
+            let receiver = &members[to].name;
             // The wire sees a burst as one packet, as a veth does.
             let passes = wire(
                 sender,

@@ -34,7 +34,8 @@ pub(super) fn remove_bond(run: &Run, machine: &Machine) -> Result<()> {
 /// Routes all traffic between two machines through a VLAN, whose tags the switch passes on.
 pub(super) fn add_vlan(ends: [&Machine; 2]) -> Result<()> {
     for [machine, peer] in [ends, [ends[1], ends[0]]] {
-        let (own, peer) = (machine.address, peer.address);
+        let own = machine.address;
+        let peer = peer.address;
         machine.sh(&format!(
             "ip link add link eth0 name tagged up type vlan id 7
             ip route add {peer} dev tagged src {own}"

@@ -156,7 +156,8 @@ fn burst(from: &UdpSocket, to: SocketAddr, receiver: &UdpSocket) -> anyhow::Resu
     from.send_to(&datagrams[10], to)?;
 
     receiver.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
-    let (mut buffer, mut source) = (vec![0; 20_000], to);
+    let mut buffer = vec![0; 20_000];
+    let mut source = to;
     for (number, expected) in datagrams.iter().enumerate() {
         let (len, sender) =
             (receiver.recv_from(&mut buffer)).context(format!("{number} to {to}"))?;

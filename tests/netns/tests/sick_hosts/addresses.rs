@@ -38,7 +38,8 @@ fn a_manager_whose_host_gets_another_address_is_named_until_it_has_the_old_one_a
     let site = Site::on(Swarm::up_with_defaults(3, 3).unwrap());
     let host = site.swarm.lab.host(3);
     let [a, b, c, _] = host.ip().octets();
-    let (old, new) = (host.ip().to_string(), format!("{a}.{b}.{c}.99"));
+    let old = host.ip().to_string();
+    let new = format!("{a}.{b}.{c}.99");
     let replace = |from: &str, to: &str| {
         ip(host.netns(), &format!("addr del {from}/24 dev eth0"));
         ip(host.netns(), &format!("addr add {to}/24 dev eth0"));

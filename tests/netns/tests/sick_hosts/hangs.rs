@@ -277,7 +277,8 @@ fn a_task_without_a_health_check_that_accepts_no_connections_is_named() {
         site.swarm.lab.web_image()
     );
     let db = site.swarm.start("db", 1, &words).unwrap();
-    let (client, port) = (site.swarm.lab.client(), (site.swarm.manager().ip(), 8090));
+    let client = site.swarm.lab.client();
+    let port = (site.swarm.manager().ip(), 8090);
 
     let process = Pid::from_raw(db.pid.try_into().unwrap());
     kill(process, Signal::SIGSTOP).unwrap();

@@ -127,7 +127,8 @@ impl Provider {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
-        let (mtu, published) = (self.mtu, list(published));
+        let mtu = self.mtu;
+        let published = list(published);
         let reserved = self
             .reserved_ports
             .iter()
@@ -167,7 +168,8 @@ impl Provider {
         let Self {
             mtu, prefix_len, ..
         } = self;
-        let (own, second) = (host.ip(), second_address(host));
+        let own = host.ip();
+        let second = second_address(host);
         let [a, b, c, _] = own.octets();
         let gateway = Ipv4Addr::new(a, b, c, 1);
         let sources = if self.second_address == Some(SecondAddress::LocalRoute) {
@@ -197,7 +199,8 @@ impl Provider {
 
     /// The same for its connection to the internet.
     fn uplink_scripts(self, host: &Host, port: usize) -> [String; 2] {
-        let (own, public) = (host.ip(), Self::public_address(host));
+        let own = host.ip();
+        let public = Self::public_address(host);
         let Uplink::Nic { prefix_len } = self.uplink else {
             // Connections to a public address of the own network are translated at both ends.
             let of_router = format!(
@@ -224,8 +227,10 @@ impl Provider {
 
     /// The same for its second public address.
     fn second_address_scripts(self, host: &Host) -> [String; 2] {
-        let (own, public) = (host.ip(), Self::public_address(host));
-        let (second, anchor) = (second_address(host), anchor(host));
+        let own = host.ip();
+        let public = Self::public_address(host);
+        let second = second_address(host);
+        let anchor = anchor(host);
         match self.second_address {
             None => Default::default(),
             Some(SecondAddress::LocalRoute) => [

@@ -94,7 +94,8 @@ async fn end_wait(cluster: &Arc<Cluster>, names: &[String]) -> Result<(), String
     count(cluster, "boots from an old image");
 
     // The advised copies of one task's volumes may be on two nodes.
-    let (recovery, choices) = (recovered(cluster), remedies::choose_copies(cluster));
+    let recovery = recovered(cluster);
+    let choices = remedies::choose_copies(cluster);
     let ended = select(Box::pin(recovery), Box::pin(choices)).await;
     ended.factor_first().0
 }
