@@ -30,14 +30,14 @@ enum Probe {
 struct Silence(Option<u32>);
 
 impl Silence {
-    /// Returns whether the manager hangs. That is true once for each silence.
+    /// Returns whether the manager hangs.
     fn note(&mut self, probe: Probe) -> bool {
         self.0 = match probe {
             Probe::Replied => Some(0),
             Probe::Failed => self.0.map(|_| 0),
             Probe::TimedOut => self.0.map(|missed| missed.saturating_add(1)),
         };
-        self.0 == Some(MISSED_PROBES)
+        self.0 >= Some(MISSED_PROBES)
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) async fn until_hung(socket: &Path, certificates: &Path) {
         }
         warn!(
             finding = "retry",
-            "the manager has not replied for a minute; kill its process, then unlock it"
+            "the manager has not replied for a minute or more; kill its process, then unlock it"
         );
     }
 }
@@ -93,5 +93,13 @@ mod tests {
         ]));
         assert!(!hangs(&[(Replied, 1), (Failed, 100)]));
         assert!(!hangs(&[(Failed, 1), (TimedOut, 100)]));
+    }
+
+    /// Only a warning that is repeated becomes a finding of the kind "retry".
+    #[test]
+    fn a_manager_that_is_not_restarted_hangs_at_every_probe_until_it_replies() {
+        let mut silence = Silence(Some(MISSED_PROBES - 1));
+        let found = [TimedOut, TimedOut, TimedOut, Replied].map(|probe| silence.note(probe));
+        assert_eq!(found, [true, true, true, false]);
     }
 }
