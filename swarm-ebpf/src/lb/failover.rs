@@ -165,7 +165,8 @@ fn offer(cx: &mut Context, packet: Packet) -> bool {
             return true;
         }
         Some(task) => {
-            let (port_be, is_v6) = (cx.search.key.port_be, cx.search.key.is_v6 != 0);
+            let port_be = maps::target_of(cx, task, cx.tuple.dport_be, cx.search.key.port_be);
+            let is_v6 = cx.search.key.is_v6 != 0;
             if listens(cx, packet, task, port_be, is_v6, cx.search.may_translate) {
                 if cx.search.has_marks {
                     ejections::listens(&cx.search);

@@ -29,7 +29,9 @@ pub(crate) use self::lookup::{
 };
 pub(crate) use self::moment::begin_packet;
 pub(crate) use self::nodes::{node, node_entry, node_port};
-pub(crate) use self::ports::{is_published, port_on, published_at, published_on, published_port};
+pub(crate) use self::ports::{
+    is_published, port_on, published_at, published_on, published_port, target_of,
+};
 pub(crate) use self::records::{Record, Records};
 pub(crate) use self::vip_clients::{
     has_moved_sockets, note_moved_socket, note_vip_client, vip_use,

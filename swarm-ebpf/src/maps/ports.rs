@@ -1,9 +1,13 @@
 //! Lookups of published ports.
 
+use aya_ebpf::btf_maps::lpm_trie::Key;
 use swarm_abi::Addr;
-use swarm_abi::maps::{NO_IPV4, NO_IPV6, PublishedKey, PublishedValue, ServiceKey};
+use swarm_abi::maps::{
+    ENDPOINT_FORMER_TARGETS, FORMER_TARGETS, NO_IPV4, NO_IPV6, PublishedKey, PublishedValue,
+    ServiceKey, Traffic,
+};
 
-use super::Side;
+use super::{Endpoint, Side};
 use crate::global::global;
 use crate::scratch::Context;
 
@@ -60,4 +64,26 @@ pub fn published_on(
 #[global]
 pub fn is_published(cx: &Context, proto: u8, port_be: u16) -> bool {
     port_on(cx.side(), proto, port_be).is_some()
+}
+
+/// The port of a task to which a published port leads. `target_be` is that of the task's service.
+#[inline(always)]
+pub fn target_of(cx: &Context, task: &Endpoint, published_be: u16, target_be: u16) -> u16 {
+    if task.flags & ENDPOINT_FORMER_TARGETS == 0 {
+        return target_be;
+    }
+    former_target(cx, task.name_be(), published_be, target_be)
+}
+
+#[global]
+fn former_target(cx: &Context, backend_be: u32, published_be: u16, target_be: u16) -> u16 {
+    let port = Traffic {
+        policy: FORMER_TARGETS,
+        peer: backend_be,
+        pad: 0,
+        proto: cx.tuple.proto,
+        port_be: published_be,
+    };
+    let former = cx.side().policy_rule(&Key::new(Traffic::BITS, port));
+    former.map_or(target_be, |former| former.rule as u16)
 }

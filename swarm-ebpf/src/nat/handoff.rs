@@ -84,7 +84,8 @@ pub fn accept(cx: &mut Context, packet: Packet, vni: u32) -> Result<bool, DropRe
 fn takes_syn(cx: &mut Context, packet: Packet, task: &Endpoint, is_mesh: bool) -> bool {
     let port_be = if is_mesh {
         let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
-        port.map_or(0, |port| port.target_port_be)
+        let target_be = port.map_or(0, |port| port.target_port_be);
+        maps::target_of(cx, task, cx.tuple.dport_be, target_be)
     } else {
         cx.tuple.dport_be
     };

@@ -141,7 +141,9 @@ fn select_backend(
     cx.search.for_port(port, hash_of_host(cx, port), false);
     let task = failover::choose(cx, packet, cx.tcp_flags)?;
     let is_v6 = !task.has(false);
-    (cx.ct.this.value.vni, cx.ct.this.value.dport_be) = (cx.search.vni, port.target_port_be);
+    let published_be = cx.ct.this.key.dport_be;
+    cx.ct.this.value.vni = cx.search.vni;
+    cx.ct.this.value.dport_be = maps::target_of(cx, task, published_be, port.target_port_be);
     cx.ct.this.value.dst = task.addr(cx.search.backend_be, is_v6);
     cx.ct.this.value.mac = mac::of(cx.search.backend_be.to_ne_bytes());
     cx.ct.this.value.src = if is_v6 || port.flags & STANDALONE != 0 {

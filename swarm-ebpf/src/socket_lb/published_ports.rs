@@ -16,7 +16,7 @@ use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
     CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI, InterfaceKey,
-    LocalAddressKey, PublishedValue, STANDALONE, WAKES,
+    LocalAddressKey, MIXED_TARGETS, PublishedValue, STANDALONE, WAKES,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
@@ -121,7 +121,8 @@ fn rewrite(side: Side, sock: SockAddr) -> bool {
         tuple.hash_client()
     };
     let mut backend_be = 0;
-    let is_direct = proto == ipproto::TCP && !sock.has_source();
+    let is_direct =
+        proto == ipproto::TCP && !sock.has_source() && published.flags & MIXED_TARGETS == 0;
     let vni = select(side, published, hash, is_direct, &mut backend_be);
     if vni.is_err() && published.flags & WAKES == 0 {
         service_stats::no_backend(published.service);

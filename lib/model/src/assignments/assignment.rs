@@ -150,6 +150,9 @@ pub struct EndpointInfo {
     /// Whether it is draining only because of a planned stop, so it can finish its UDP sessions.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub stopping: bool,
+    /// On the ingress network: its published ports whose target an update of its service has changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_targets: Vec<PortConfig>,
 }
 
 /// What an endpoint takes part in. One that is gone is in no assignments.
@@ -213,6 +216,7 @@ impl Default for EndpointInfo {
             has_net_admin: false,
             health_unknown: false,
             stopping: false,
+            former_targets: Vec::new(),
         }
     }
 }

@@ -12,6 +12,7 @@
 mod announced;
 mod draft;
 mod endpoints;
+mod former_targets;
 mod ipsec;
 mod ipv6;
 mod nodes;
@@ -29,9 +30,10 @@ use swarm_abi::{
     Addr,
     allow_list::{AllowedKey, AllowedValue, SUB_INTERFACES},
     maps::{
-        ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, EndpointKey, LocalAddressKey,
-        LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_ENCRYPTED,
-        PEER_FEATURES, PEER_NO_CLEARTEXT, PEER_PORT_SHIFT, PEER_UNKNOWN, PeerKey, PeerValue,
+        ENDPOINT_DRAINING, ENDPOINT_FORMER_TARGETS, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING,
+        EndpointKey, LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey,
+        NicValue, PEER_ENCRYPTED, PEER_FEATURES, PEER_NO_CLEARTEXT, PEER_PORT_SHIFT, PEER_UNKNOWN,
+        PeerKey, PeerValue,
     },
 };
 use swarm_model::{
@@ -189,6 +191,7 @@ impl Planner {
     ) {
         self.floating.remove(&mut self.draft);
         for (old, new) in changes {
+            former_targets::follow(old, new, &mut self.draft);
             // The new one first, so that a node whose only endpoint changes stays a member.
             for (endpoint, gained) in [(new, 1), (old, -1)] {
                 let Some(endpoint) = endpoint else { continue };
@@ -229,7 +232,10 @@ impl Planner {
             let backends = allocation.map(|it| frontends.backends(it.vni, &open, node));
             let backends = backends.unwrap_or_default();
             let peers = services::peers(assignments, &all, node);
-            frontends.write(&backends, &peers, &mut self.draft);
+            let is_mixed = all
+                .iter()
+                .any(|endpoint| !endpoint.former_targets.is_empty());
+            frontends.write(&backends, &peers, is_mixed, &mut self.draft);
             let [chosen, others] = backends;
             self.tables.set(frontends.table, chosen);
             if let Some(fallback) = frontends.fallback {
@@ -253,7 +259,9 @@ impl Planner {
         let identity = identity.copied().unwrap_or(PEER_UNKNOWN);
         let remote = peer.map(|peer| remote_endpoint(endpoint, &network, peer, identity));
         let keeps_sessions = endpoint.stopping && flags & ENDPOINT_DRAINING != 0;
-        let flags = flags | flag(keeps_sessions, ENDPOINT_STOPPING);
+        let flags = flags
+            | flag(keeps_sessions, ENDPOINT_STOPPING)
+            | flag(!endpoint.former_targets.is_empty(), ENDPOINT_FORMER_TARGETS);
         (self.endpoints).set(key(&network, endpoint), remote, flags, &mut self.draft);
     }
 }

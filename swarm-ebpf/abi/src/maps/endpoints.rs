@@ -24,7 +24,7 @@ pub struct EndpointValue {
     pub ifindex: u32,
     /// [`ENDPOINT_HOST`], [`ENDPOINT_RESTRICTED`], [`ENDPOINT_DRAINING`], [`ENDPOINT_PROTECTED`],
     /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`], [`ENDPOINT_STOPPING`], [`ENDPOINT_PUBLISHED_ONLY`],
-    /// [`ENDPOINT_WAKING`].
+    /// [`ENDPOINT_WAKING`], [`ENDPOINT_FORMER_TARGETS`].
     pub flags: u32,
     /// Its MAC address (02:42:a:b:c:d).
     pub mac: [u8; 6],
@@ -56,6 +56,9 @@ pub const ENDPOINT_PUBLISHED_ONLY: u32 = 2048;
 /// [`EndpointValue::flags`]: a task of this node whose service was just woken. SYNs for its
 /// [`super::HELD_PORTS`] are dropped until it listens there.
 pub const ENDPOINT_WAKING: u32 = 4096;
+
+/// [`EndpointValue::flags`]: a task on the ingress network that has [`super::FORMER_TARGETS`].
+pub const ENDPOINT_FORMER_TARGETS: u32 = 8192;
 
 /// [`EndpointValue::flags`]: a task that gets no new flows, because it is draining.
 pub const ENDPOINT_DRAINING: u32 = 8;

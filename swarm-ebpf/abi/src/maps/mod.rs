@@ -42,10 +42,10 @@ pub use ejections::{
     EjectionKey, Ejections, MARK_REFUSED, MARK_REFUSING, MARK_SILENT, MARK_SUSPECT, MARKS, Mark,
 };
 pub use endpoints::{
-    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED,
-    ENDPOINT_PUBLISHED_ONLY, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, ENDPOINT_WAKING, EndpointKey,
-    EndpointValue, HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, NET_ADMIN,
-    ROUTER, SourceKey, SourceValue,
+    ENDPOINT_DRAINING, ENDPOINT_FORMER_TARGETS, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY,
+    ENDPOINT_PROTECTED, ENDPOINT_PUBLISHED_ONLY, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING,
+    ENDPOINT_WAKING, EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey,
+    InterfaceValue, NET_ADMIN, ROUTER, SourceKey, SourceValue,
 };
 pub use grants::{Answer, AnswerKey, AnswerValue, GrantKey, GrantValue, GrantedServer};
 pub use ipsec::{
@@ -55,15 +55,15 @@ pub use ipsec::{
 pub use multicast::{Announcement, LOCAL_MEMBERS, MemberKey, MemberValue};
 pub use nodes::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue};
 pub use policy::{
-    FIRST_PEER, FIRST_RULE, HELD_PORTS, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE,
-    PEER_UNKNOWN, PUBLISHED_TARGETS, PolicyFlow, RULE_AUDITED, RULE_DENIED, RULE_HAS_GRANTS,
-    RangeValue, RuleKey, RuleValue, Traffic, VerdictCount, VerdictKey,
+    FIRST_PEER, FIRST_RULE, FORMER_TARGETS, HELD_PORTS, PEER_ANY, PEER_AUDIT, PEER_NODES,
+    PEER_OUTSIDE, PEER_UNKNOWN, PUBLISHED_TARGETS, PolicyFlow, RULE_AUDITED, RULE_DENIED,
+    RULE_HAS_GRANTS, RangeValue, RuleKey, RuleValue, Traffic, VerdictCount, VerdictKey,
 };
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, FIREWALLED,
-    HAS_FALLBACK, HOST_MODE, MAGLEV_SIZE, MASQUERADED, MaglevKey, MaglevTable, NO_IPV4, NO_IPV6,
-    PER_PACKET, PublishedKey, PublishedValue, STANDALONE, ServiceKey, ServiceValue, WAKES, Wake,
-    fallback_table,
+    HAS_FALLBACK, HOST_MODE, MAGLEV_SIZE, MASQUERADED, MIXED_TARGETS, MaglevKey, MaglevTable,
+    NO_IPV4, NO_IPV6, PER_PACKET, PublishedKey, PublishedValue, STANDALONE, ServiceKey,
+    ServiceValue, WAKES, Wake, fallback_table,
 };
 pub use socket_lb::{
     SOCKET_LB_NETWORKS, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,

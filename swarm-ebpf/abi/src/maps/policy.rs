@@ -25,6 +25,10 @@ pub const PUBLISHED_TARGETS: u32 = crate::allow_list::FIRST_RESERVED_LIST;
 /// In place of a policy: the TCP ports that a service had open before its sleep. The peer of these
 /// rules is that service.
 pub const HELD_PORTS: u32 = PUBLISHED_TARGETS + 1;
+/// In place of a policy: the published ports at which a task has another target than its service.
+/// The peer of these rules is the task's IPv4 address on the ingress network, and their value is its
+/// target. Both are in network byte order.
+pub const FORMER_TARGETS: u32 = PUBLISHED_TARGETS + 2;
 
 /// `policy_rules` key: a number of bits, and what they are compared with.
 #[repr(C)]

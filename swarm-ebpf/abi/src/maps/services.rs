@@ -140,7 +140,7 @@ pub struct PublishedValue {
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
     /// [`CLIENT_AFFINITY`], [`HOST_MODE`], [`DSR`], [`STANDALONE`], [`MASQUERADED`], [`NO_IPV4`],
-    /// [`NO_IPV6`], [`WAKES`], [`FIREWALLED`].
+    /// [`NO_IPV6`], [`WAKES`], [`FIREWALLED`], [`MIXED_TARGETS`].
     pub flags: u32,
     /// Number of the list in `allowed` whose sources reach the port; 0: every source does.
     pub allow_list: u32,
@@ -172,6 +172,10 @@ pub const NO_IPV6: u32 = 128;
 /// [`PublishedValue::flags`]: the allow-list stands for this host's firewall, so it restricts only
 /// the clients that enter the mesh here.
 pub const FIREWALLED: u32 = 1024;
+
+/// [`PublishedValue::flags`]: some backends have [`super::FORMER_TARGETS`], so a socket cannot be
+/// connected to one before its packets have chosen it.
+pub const MIXED_TARGETS: u32 = 2048;
 
 /// `sites` key: a position in the list of the other nodes on which a published service has tasks.
 #[repr(C)]

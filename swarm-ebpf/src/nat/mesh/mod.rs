@@ -100,12 +100,12 @@ fn prepare_local_flow(
     } else {
         !cx.is_v6
     };
+    cx.ct.this.value.dport_be = maps::target_of(cx, task, cx.tuple.dport_be, port.target_port_be);
     if is_v6 && task.has(false) {
         // Most images listen on 0.0.0.0.
-        is_v6 = listens_on_ipv6(cx, packet, task.ifindex, port.target_port_be);
+        is_v6 = listens_on_ipv6(cx, packet, task.ifindex, cx.ct.this.value.dport_be);
     }
     cx.ct.this.value.dst = task.addr(cx.search.backend_be, is_v6);
-    cx.ct.this.value.dport_be = port.target_port_be;
     // A client may have an address elsewhere that belongs to one of the task's networks as well:
     // the task would look for it beside itself, and take it for a neighbour or a VIP.
     if is_v6 != cx.is_v6

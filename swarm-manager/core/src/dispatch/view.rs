@@ -1,6 +1,11 @@
 //! Converts store objects to the items of an assignment set.
 
-use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 use core::net::Ipv4Addr;
 
 use swarm_model::{
@@ -18,14 +23,16 @@ use swarm_model::{
     store::{ObjectId, Store},
     types::{
         Annotations, Archive, Attachment, ConditionKind, ContainerSpec, EndpointMode, Meta,
-        MovePhase, MoveRetry, Network, Node, NodeState, PublishMode, Service, StoredFile, Task,
-        TaskSpec, TaskState, Volume, VolumeData, VolumePolicy,
+        MovePhase, MoveRetry, Network, Node, NodeState, PortConfig, PublishMode, Service,
+        StoredFile, Task, TaskSpec, TaskState, Volume, VolumeData, VolumePolicy,
     },
     volumes::{is_stateless, mounted},
 };
 
 /// Digits of a container's ID that Docker shows and resolves.
 const SHORT_ID_LEN: usize = 12;
+/// The most ports of a task that keep their target. Each takes an entry of a map that policies share.
+const MAX_FORMER_TARGETS: usize = 64;
 
 /// The tasks that a node has to know.
 pub(super) fn tasks<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item = &'s Task> {
@@ -219,7 +226,13 @@ pub(super) fn endpoint(
             let task = store.task(id).filter(|task| is_live(task))?;
             let node = store.node(&task.node);
             let node = node.filter(|node| is_up(node) || serves_unattended(task, node))?;
-            Some(task_endpoint(task, node, network, address))
+            let service = store
+                .service(&task.service)
+                .filter(|_| network.spec.ingress);
+            Some(EndpointInfo {
+                former_targets: service.map_or_default(|service| former_targets(service, task)),
+                ..task_endpoint(task, node, network, address)
+            })
         }
         ObjectId::Node(id) => {
             let node = store.node(id).filter(|node| is_up(node))?;
@@ -311,7 +324,31 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
         discoverable,
         ipv6: None, // that of its host number
         has_net_admin: devices::has_net_admin(&task.spec.container),
+        former_targets: Vec::new(),
     }
+}
+
+/// The task's ports in the routing mesh that its service now leads to another target.
+fn former_targets(service: &Service, task: &Task) -> Vec<PortConfig> {
+    let endpoints = service.endpoint.as_ref().zip(task.endpoint.as_ref());
+    let Some((current, own)) = endpoints.filter(|(current, own)| current.ports != own.ports) else {
+        return Vec::new();
+    };
+
+    let is_meshed = |port: &&PortConfig| port.publish_mode == PublishMode::Ingress;
+    let current = current.ports.iter().filter(is_meshed);
+    let targets: BTreeMap<_, _> = current
+        .map(|port| (port.published(), port.target_port))
+        .collect();
+    let has_moved = |port: &&PortConfig| {
+        let target = targets.get(&port.published());
+        target.is_some_and(|target| *target != port.target_port)
+    };
+    let own = own.ports.iter().filter(is_meshed);
+    own.filter(has_moved)
+        .take(MAX_FORMER_TARGETS)
+        .cloned()
+        .collect()
 }
 
 /// The container's name, its hostname and its short ID, which is the default hostname.

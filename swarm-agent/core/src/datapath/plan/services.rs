@@ -7,8 +7,8 @@ use alloc::{
 };
 
 use swarm_abi::maps::{
-    BackendNodeKey, BackendNodeValue, HAS_FALLBACK, PublishedKey, PublishedValue, ServiceKey,
-    ServiceValue, WAKES, fallback_table,
+    BackendNodeKey, BackendNodeValue, HAS_FALLBACK, MIXED_TARGETS, PublishedKey, PublishedValue,
+    ServiceKey, ServiceValue, WAKES, fallback_table,
 };
 use swarm_model::{
     assignments::{Assignments, EndpointInfo, Peer},
@@ -106,6 +106,7 @@ impl Frontends {
         &self,
         [chosen, others]: &[Backends; 2],
         peers: &[&Peer],
+        has_mixed_targets: bool,
         draft: &mut Draft,
     ) {
         let backend_count = u32::try_from(chosen.len() + others.len()).unwrap_or(u32::MAX);
@@ -126,7 +127,7 @@ impl Frontends {
             let is_former = value.backend_count == 0;
             let value = PublishedValue {
                 backend_count: if is_former { 0 } else { backend_count },
-                flags: value.flags | fallback,
+                flags: value.flags | fallback | flag(has_mixed_targets, MIXED_TARGETS),
                 ..value
             };
             draft.set(|maps| &mut maps.published, key, Some(value));

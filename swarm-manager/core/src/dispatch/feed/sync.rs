@@ -187,8 +187,16 @@ impl<T: Clone + PartialEq> Feed<T> {
         let is_protected =
             |it: Option<&ServiceEntry<T>>| it.is_some_and(|it| it.has_protected_ports);
         let is_changed = is_protected(before) != is_protected(now.as_ref());
+        let entries = before.zip(now.as_ref());
+        let has_other_ports = entries.is_some_and(|(old, new)| old.info.ports != new.info.ports);
         self.services
             .set(index, id.clone(), now, |it| digest(&it.encoded));
+        if has_other_ports {
+            // The endpoints of its tasks name the targets that differ from the service's.
+            for attachment in store.tasks_of_service(id).flat_map(addresses) {
+                self.note_address(store, &attachment.network, attachment.address);
+            }
+        }
         if is_changed {
             // The tasks may have left the store in the same change.
             for node in store.nodes() {
