@@ -1,10 +1,10 @@
 //! The rules of a rollout that the API applies, too, to show its progress.
 
-use crate::types::{Node, Service, Task};
+use crate::types::{Node, Service, ServiceSpec, Task, TaskSpec};
 
 /// Whether a task has to be replaced to match the service's current specification. Replica counts,
-/// labels, update settings, registry credentials and the order of mounts do not matter, nor do
-/// placement constraints that the task's node meets.
+/// labels, update settings, registry credentials, defaults that are spelled out and the order of
+/// mounts do not matter, nor do placement constraints that the task's node meets.
 pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if task.spec_version == service.spec_version {
         return false;
@@ -14,16 +14,12 @@ pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> boo
     if given.is_some_and(|endpoint| endpoint.spec != wanted) {
         return true;
     }
-    let target = &service.spec.task;
-    if task.spec == *target {
+    if task.spec == service.spec.task {
         return false;
     }
-    let (mut spec, mut target) = (task.spec.clone(), target.clone());
-    spec.container.sort_lists();
-    target.container.sort_lists();
-    spec.container
-        .registry_auth
-        .clone_from(&target.container.registry_auth);
+
+    let mut spec = comparable(&task.spec);
+    let target = comparable(&service.spec.task);
     if spec == target {
         return false;
     }
@@ -34,4 +30,17 @@ pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> boo
         parsed.iter().all(|constraint| constraint.matches(node))
     };
     spec != target || !node.is_some_and(fits)
+}
+
+/// Whether an update from `old` to `new` may replace tasks.
+pub fn replaces_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let endpoint = |spec: &ServiceSpec| spec.endpoint.clone().unwrap_or_default();
+    comparable(&old.task) != comparable(&new.task) || endpoint(old) != endpoint(new)
+}
+
+/// A template without its notation and its registry credentials.
+pub fn comparable(template: &TaskSpec) -> TaskSpec {
+    let mut template = template.clone().normalized();
+    template.container.registry_auth.clear();
+    template
 }

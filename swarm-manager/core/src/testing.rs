@@ -35,6 +35,16 @@ pub(crate) fn healthy(task: &Task, _now: Timestamp) -> TaskState {
     task.desired_state
 }
 
+/// The tasks of an image whose tag begins with `bad` are prepared, and fail at their start.
+pub(crate) fn bad_images_fail(task: &Task, _now: Timestamp) -> TaskState {
+    let is_bad = task.spec.container.image.contains(":bad");
+    if is_bad && task.desired_state >= TaskState::Running {
+        TaskState::Failed
+    } else {
+        task.desired_state
+    }
+}
+
 /// A store, its leader and simulated agents. Time passes and messages arrive only when a test calls
 /// a method for it.
 pub(crate) struct Cluster {
@@ -60,6 +70,8 @@ pub(crate) struct Cluster {
     pub(crate) stuck: Vec<NodeId>,
     /// Nodes that report every service that may sleep as in use.
     pub(crate) busy: Vec<NodeId>,
+    /// Whether tasks run on after the managers have told them to stop.
+    pub(crate) ignores_stops: bool,
     /// Whether the leader examines all slots of a service in every step.
     pub(crate) is_forgetful: bool,
 }
@@ -82,6 +94,7 @@ impl Cluster {
             stuck: Vec::new(),
             busy: Vec::new(),
             broken: Vec::new(),
+            ignores_stops: false,
             is_forgetful: false,
         };
         let first = nodes.first().copied().unwrap_or("n1");
@@ -232,6 +245,8 @@ impl Cluster {
         }
         let next = if task.is_wanted() {
             (self.conduct)(task, self.now)
+        } else if self.ignores_stops {
+            state
         } else {
             TaskState::Shutdown
         };
@@ -311,6 +326,24 @@ impl Cluster {
                 .unwrap();
         self.commit(transaction);
         self.settle();
+    }
+
+    /// `service rollback`.
+    pub(crate) fn roll_back(&mut self, id: &ServiceId) {
+        let service = self.service(id);
+        let (version, spec) = (service.meta.version, service.spec.clone());
+        let transaction =
+            control::update_service(&self.store, id, version, spec, true, "admin", self.now);
+        self.commit(transaction.unwrap());
+        self.settle();
+    }
+
+    /// The images of the running tasks that are wanted, sorted.
+    pub(crate) fn images(&self, id: &ServiceId) -> Vec<&str> {
+        let running = self.running(id).into_iter();
+        let mut images: Vec<&str> = running.map(|task| &*task.spec.container.image).collect();
+        images.sort_unstable();
+        images
     }
 
     pub(crate) fn create_network(&mut self, name: &str) -> NetworkId {

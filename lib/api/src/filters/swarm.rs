@@ -121,7 +121,10 @@ impl TaskFilters {
     ) -> bool {
         let current = service.is_some_and(|service| {
             let run = service.job_status.map(|job| job.iteration);
-            (run.is_some() && run == task.job_iteration) || !is_task_dirty(service, task, node)
+            // A client that has scaled the service down waits for the end of the removed tasks.
+            (run.is_some() && run == task.job_iteration)
+                || (run.is_none() && task.desired_state == types::TaskState::Remove)
+                || !is_task_dirty(service, task, node)
         });
         self.filters.prefix("id", task.id.as_str())
             && self.filters.prefix("name", &task.container_name())

@@ -46,6 +46,8 @@ pub fn in_force(service: &Service) -> Cow<'_, Labels> {
 pub fn in_force_for_agents(service: &Service) -> Labels {
     let all = in_force(service);
     let mut ours = traffic::labels(&all);
+    // An agent of 0.6.0 would close the ports of a service with a label that it does not know.
+    ours.remove(traffic::STOP_DELAY);
     let policies = all.iter().filter(|(name, _)| policy::is_label(name));
     ours.extend(policies.map(|(name, value)| (name.clone(), value.clone())));
     ours

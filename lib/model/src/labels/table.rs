@@ -199,6 +199,14 @@ pub const LABELS: &[Label] = &[
         ..PLAIN
     },
     Label {
+        name: traffic::STOP_DELAY,
+        of: &[Service],
+        value: Some(("a duration", read_traffic)),
+        effect: "How long a task is listed as shutting down before its stop signal, for proxies \
+            that address tasks.",
+        ..PLAIN
+    },
+    Label {
         name: "swarm.traffic.weight",
         of: &[Node],
         value: Some(("1 to 100; default 1", |it| text(traffic::weight(it)))),

@@ -7,6 +7,7 @@ use super::claims::{RegistryReply, beats_registry, rank};
 use crate::{
     assignments::{Assignment, Assignments},
     image_reference::ImageReference,
+    rollout::comparable,
     types::{LocalImage, Service, TaskSpec},
 };
 
@@ -56,11 +57,9 @@ pub fn prepare(spec: &mut TaskSpec, service: Option<&Service>) -> Lookup {
 }
 
 fn replaces_tasks(spec: &TaskSpec, current: &TaskSpec) -> bool {
-    let mut spec = spec.clone();
-    let credentials = &current.container.registry_auth;
-    spec.container.registry_auth.clone_from(credentials);
+    let mut spec = comparable(spec);
     spec.placement.clone_from(&current.placement);
-    spec != *current
+    spec != comparable(current)
 }
 
 /// Pins a specification to what [`Lookup::Name`] has found. A pin only moves on to a later image,

@@ -38,6 +38,11 @@ impl Deadline {
         }
     }
 
+    /// Whether a wait that began at `since` has lasted too long.
+    pub(super) fn is_over(&self, since: i64, now: i64) -> bool {
+        now - since >= self.timeout
+    }
+
     /// Returns the cause once the wait is to end. `now` is in nanoseconds.
     pub(super) fn passed(&mut self, view: &View<'_>, now: i64) -> Option<String> {
         let run = iteration(view.service);

@@ -149,6 +149,8 @@ pub(crate) struct Reducer {
     monitor: i64,
     converged: bool,
     converged_at: Option<i64>,
+    /// The tasks of removed slots that had not ended at the last poll.
+    stopping: usize,
     rollback: bool,
     closing: Option<Line>,
     /// What the rollout waited for at the last poll.
@@ -168,6 +170,7 @@ impl Reducer {
             monitor: DEFAULT_MONITOR,
             converged: false,
             converged_at: None,
+            stopping: 0,
             rollback: false,
             closing: None,
             awaited: None,
@@ -207,7 +210,7 @@ impl Reducer {
         }
         self.on_start_order(service, lines)?;
         let stable = self.converged_at.is_some_and(|at| now - at >= self.monitor);
-        if self.converged && stable {
+        if self.converged && stable && self.stopping == 0 {
             lines.push(Line::new(
                 "verify",
                 format!("Service {} converged", self.name),
@@ -299,6 +302,12 @@ impl Reducer {
     ) -> Result<Verdict, ProgressError> {
         let active = nodes.iter().filter(|node| node.status.state != "down");
         let active: BTreeSet<String> = active.map(|node| node.id.clone()).collect();
+        let is_removed = |task: &&Task| task.desired_state == TaskState::Remove.name();
+        let is_stopping = |task: &&Task| {
+            (1..=RUNNING).contains(&rank(&task.status.state)) && active.contains(&task.node_id)
+        };
+        self.stopping = tasks.iter().filter(is_removed).filter(is_stopping).count();
+
         let tasks: Vec<TaskView> = tasks.iter().map(TaskView::of).collect();
         let view = View {
             service,
@@ -320,8 +329,31 @@ impl Reducer {
             lines.push(Line::lasting("", "job complete"));
             return Ok(Verdict::Done);
         }
-        lines.extend(self.verifying(now));
+        if let Some(line) = self.verifying(now) {
+            lines.push(line);
+        } else if self.stopping > 0 {
+            lines.push(self.awaiting_stops(now)?);
+        }
         Ok(Verdict::Continue)
+    }
+
+    /// The line about removed tasks that outlast the verification.
+    fn awaiting_stops(&self, now: i64) -> Result<Line, ProgressError> {
+        let tasks = match self.stopping {
+            1 => "1 removed task".to_owned(),
+            count => format!("{count} removed tasks"),
+        };
+        let since = self.converged_at.unwrap_or(now);
+        if self.deadline.is_over(since, now) {
+            return Err(ProgressError::NoProgress {
+                name: self.name.clone(),
+                cause: format!("{tasks} did not stop in time"),
+            });
+        }
+        Ok(Line::new(
+            "verify",
+            format!("Waiting for {tasks} to stop..."),
+        ))
     }
 
     /// Ends the wait for a service that will not converge.

@@ -482,3 +482,25 @@ fn a_wait_without_progress_ends_with_its_cause_and_a_slow_task_has_no_deadline()
         assert!(error.ends_with(cause), "{error}");
     }
 }
+
+#[test]
+fn scaling_down_ends_when_the_removed_tasks_on_nodes_that_are_up_have() {
+    let removed = |node: &str, state: &str| {
+        let mut task = task(1, state);
+        task["DesiredState"] = json!("remove");
+        task["NodeID"] = json!(node);
+        task
+    };
+    let stopping = || vec![removed("n1", "running"), removed("down", "running")];
+    let (shown, verdict) = polls(&[
+        (service(0), stopping(), 0),
+        (service(0), stopping(), 17),
+        (service(0), vec![removed("down", "running")], 18),
+        (service(0), vec![removed("down", "running")], 18),
+    ]);
+    assert_eq!(shown[1], "verify: Waiting for 1 removed task to stop...\n");
+    assert_eq!((shown.len(), verdict), (4, Ok(Verdict::Done)));
+
+    let (_, verdict) = polls(&[(service(0), stopping(), 0), (service(0), stopping(), 600)]);
+    assert!(matches!(verdict, Err(ProgressError::NoProgress { .. })));
+}

@@ -65,7 +65,8 @@ fn attach_task(draft: &mut Draft<'_>, mut task: Task) -> Result<(), AllocationEr
     if !is_allocated(service) {
         return Ok(());
     }
-    let given = service.endpoint.clone();
+    // A task of an earlier specification comes with that one's ports.
+    let given = task.endpoint.take().or_else(|| service.endpoint.clone());
     let mut wanted = Vec::new();
     if given
         .as_ref()

@@ -7,12 +7,13 @@ use core::mem::discriminant;
 use swarm_model::{
     devices::HostAccess,
     error::{Code, ControlError, Reason},
+    feature_level,
     id::{Random, ServiceId},
-    labels::{self, policy, sleep},
+    labels::{self, policy, sleep, traffic},
     requests::check_service_etc_files,
     store::{Object, ObjectId, Store, Transaction, check_references, overlap},
     time::Timestamp,
-    types::{JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, Version},
+    types::{FeatureLevel, JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, Version},
 };
 
 use super::{
@@ -184,10 +185,24 @@ fn check_needs(
     let current = own.and_then(|id| store.service(id));
     let current_labels = current.map(|service| &service.spec.annotations.labels);
     check_volume_policy(store, &spec.annotations.labels, current_labels)?;
+    check_level(store, spec)?;
     validate::start_order::check(store, &spec.annotations, current)?;
     validate::secret_env::check_contents(store, spec, None)?;
     validate::backups::check_service(store, spec)?;
     check_networks(store, spec)
+}
+
+/// Refuses the labels that a manager of 0.6.0 would not act on.
+fn check_level(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    const LEVEL: FeatureLevel = FeatureLevel(7);
+
+    let mut names = [traffic::STOP_DELAY].into_iter();
+    match names.find(|name| spec.annotations.labels.contains_key(*name)) {
+        Some(name) if feature_level::of(store) < LEVEL => {
+            Err(feature_level::not_yet(&format!("the label {name}"), LEVEL))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Refuses the ingress network, and networks on which one address would mean two tasks.

@@ -17,19 +17,10 @@ use swarm_model::{
     },
 };
 
+use crate::orchestrator::changes::is_same;
+
 /// The digits of a digest that are shown.
 const SHORT_DIGEST: usize = "sha256:".len() + 12;
-
-/// A specification without its notation and its credentials.
-pub(super) fn comparable(spec: &ServiceSpec) -> ServiceSpec {
-    let mut spec = spec.clone().normalized();
-    spec.task.container.registry_auth.clear();
-    spec
-}
-
-pub(super) fn is_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    comparable(old) == comparable(new)
-}
 
 /// A line for each change that it knows. `stores` are those before and after.
 pub(super) fn between(old: Option<&Service>, new: &Service, stores: [&Store; 2]) -> Vec<String> {

@@ -20,7 +20,10 @@ use swarm_model::{
 };
 
 use super::{changes, preview::hostname, world::World};
-use crate::orchestrator::start_order;
+use crate::orchestrator::{
+    changes::{comparable, is_same},
+    start_order,
+};
 
 /// The most tasks that a step names.
 const MAX_NAMED: usize = 10;
@@ -120,7 +123,7 @@ pub(super) fn of_service(
         name: new.spec.annotations.name.clone(),
         action: match old {
             None => PlanAction::Create,
-            Some(old) if changes::is_same(&old.spec, &new.spec) => PlanAction::Keep,
+            Some(old) if is_same(&old.spec, &new.spec) => PlanAction::Keep,
             Some(_) => PlanAction::Update,
         },
         details: changes::between(old, new, [before, &world.store]),
@@ -132,7 +135,7 @@ pub(super) fn of_service(
         count_rollout(before, new, world, is_cut_short, &mut step);
     }
     if step.action == PlanAction::Keep {
-        let target = |it: &Service| it.rollback_spec().map(changes::comparable);
+        let target = |it: &Service| it.rollback_spec().map(comparable);
         if old
             .and_then(target)
             .is_some_and(|it| Some(it) != target(new))

@@ -12,13 +12,13 @@ use swarm_model::{
     labels::node_wait,
     store::Draft,
     types::{
-        Condition, ConditionKind, Controller, Decision, Meta, Service, Task, TaskState, TaskStatus,
-        UpdateStatus,
+        Condition, ConditionKind, Controller, Decision, Endpoint, Meta, Service, Task, TaskSpec,
+        TaskState, TaskStatus, UpdateStatus,
     },
 };
 
 use super::{
-    Action, NewTask, Plan,
+    Action, NewTask, Plan, Template,
     barrier::Barrier,
     changes, constraint_enforcer,
     dirty_slots::{self, SlotSubset},
@@ -125,11 +125,13 @@ fn make_task(
         ),
         SlotKey::Node(node) => (0, node),
     };
+    let (spec, spec_version, endpoint) = specification(draft, service, &new.template);
+
     Task {
         id: TaskId::random(rng),
         meta: Meta::of_new_object(draft.index()),
-        spec: service.spec.task.clone(),
-        spec_version: service.spec_version,
+        spec: spec.clone(),
+        spec_version,
         service: service.id.clone(),
         service_annotations: service.spec.annotations.clone(),
         slot,
@@ -146,25 +148,44 @@ fn make_task(
             service.spec.mode.goal()
         },
         attachments: Vec::new(),
-        endpoint: None,
+        endpoint: endpoint.cloned(),
         draining: false,
         start_after: new.start_after,
         started: None,
         early_ends: new.early_ends,
         serves: past.serves,
         job_iteration: service.job_status.map(|job| job.iteration),
-        log_driver: service.spec.task.log_driver.clone().or(default_driver),
+        log_driver: spec.log_driver.clone().or(default_driver),
         generic_resources: Vec::new(),
         missing_data: Vec::new(),
         volume_warning: alloc::string::String::new(),
         rebalanced: false,
         excused: false,
-        inherited_volumes: swarm_model::volumes::inherited_mounts(
-            service,
-            &service.spec.task.container,
-            slot,
-        ),
+        inherited_volumes: swarm_model::volumes::inherited_mounts(service, &spec.container, slot),
     }
+}
+
+/// The specification of a template, its version, and its ports unless they are the service's.
+fn specification<'d>(
+    draft: &'d Draft<'_>,
+    service: &'d Service,
+    template: &Template,
+) -> (&'d TaskSpec, u64, Option<&'d Endpoint>) {
+    /// The version of the previous specification is not stored. Every real one is higher.
+    const EARLIER: u64 = 0;
+
+    let earlier = match template {
+        Template::Current => None,
+        Template::Like(id) => {
+            let task = draft.task(id);
+            task.map(|task| (&task.spec, task.spec_version, task.endpoint.as_ref()))
+        }
+        Template::Previous => {
+            let previous = service.previous_spec.as_ref();
+            previous.map(|spec| (&spec.task, EARLIER, None))
+        }
+    };
+    earlier.unwrap_or((&service.spec.task, service.spec_version, None))
 }
 
 /// The task with which rebalancing moves a slot to a node.

@@ -5,7 +5,9 @@
 //! |---|---|
 //! | an update | the specification before it |
 //! | an update while the same author's waits | the one before both |
-//! | `--force` of a job, or of a service whose rollout waits | what it did before: this is an action |
+//! | an update while the same author's has not worked | the one before both |
+//! | `--force` of a job, or during an unfinished or failing update | what it did before: this is an action |
+//! | scaling during such an update, which goes on or stays paused | what it did before, with the new count |
 //! | an unfinished or failing update, sent again | what it did before |
 //! | a rotation | the earlier content |
 //! | a rotation while another is unfinished | the content before both |
@@ -22,7 +24,7 @@ use swarm_model::{
     types::{JobStatus, Service, ServiceSpec, TaskState, UpdateState, UpdateStatus, Version},
 };
 
-use super::{cron, sleep, start_order, version_notes::note_versions};
+use super::{cron, sleep, start_order, update, version_notes::note_versions};
 
 /// How many waiting specifications a service keeps besides its own. They must fit into a Raft entry.
 const MAX_WAITING: usize = 6;
@@ -35,12 +37,18 @@ pub(crate) fn update(
     author: &str,
     now: Timestamp,
 ) -> Service {
-    let is_forced = is_only_forced(&before.spec, &spec);
-    let is_retry = is_retry(store, before, &spec, now);
-    let mut service = with_spec(store, before, spec, false, now);
     let is_held = before.start_hold.is_some();
-    let is_action =
-        is_forced && (is_held || (before.spec.mode.is_job() && before.previous_spec.is_some()));
+    let is_open = is_open(store, before, now);
+    if is_only_scaled(&before.spec, &spec) && (is_open || is_held || update::is_paused(before)) {
+        return scaled(before, spec, now);
+    }
+
+    let is_forced = is_only_forced(&before.spec, &spec);
+    let is_retry = is_open && is_same(&before.spec, &spec);
+    let mut service = with_spec(store, before, spec, false, now);
+    let is_job = before.spec.mode.is_job();
+    let is_action = is_forced && (is_held || is_open || (is_job && before.previous_spec.is_some()));
+    let mut has_failed_before = false;
     if !is_action && !is_retry {
         let is_other = before.author != author;
         let keeps_image = before.spec.task.container.image == service.spec.task.container.image;
@@ -52,6 +60,9 @@ pub(crate) fn update(
         let replaces_first = before.spec_version == 1 && !keeps_image;
         if !is_held {
             service.previous_spec = Some(before.spec.clone());
+            has_failed_before = is_open
+                && !is_other
+                && (update::is_paused(before) || is_untried(store, before, now));
         } else if is_other && !replaces_first {
             service.waiting_specs.push(before.spec.clone());
             let surplus = service.waiting_specs.len().saturating_sub(MAX_WAITING);
@@ -64,6 +75,27 @@ pub(crate) fn update(
     } else {
         start_order::on_update(before, &mut service, is_forced, now);
     }
+    // While a rollout waits, the previous specification is the one whose tasks go on.
+    if has_failed_before && service.start_hold.is_none() {
+        service.previous_spec.clone_from(&before.previous_spec);
+        service.has_untried_change = before.has_untried_change;
+    }
+    sleep::on_update(before, &mut service, now);
+    service
+}
+
+/// The service after scaling that leaves its rollout as it is. The version stays, because the update
+/// knows its tasks by it.
+fn scaled(before: &Service, spec: ServiceSpec, now: Timestamp) -> Service {
+    let mut service = Service {
+        spec,
+        ..before.clone()
+    };
+    let earlier = service.previous_spec.iter_mut();
+    for earlier in earlier.chain(&mut service.waiting_specs) {
+        earlier.mode = service.spec.mode;
+    }
+    service.meta.note_new_spec();
     sleep::on_update(before, &mut service, now);
     service
 }
@@ -195,31 +227,45 @@ fn with_spec(
     service
 }
 
-/// Whether an update repeats one that has not worked yet, as when a failed pipeline runs again.
-fn is_retry(store: &Store, before: &Service, spec: &ServiceSpec, now: Timestamp) -> bool {
-    let mut same = before.spec.clone();
-    let credentials = &spec.task.container.registry_auth;
-    same.task.container.registry_auth.clone_from(credentials);
+/// Whether the service's last update is unfinished or failing.
+fn is_open(store: &Store, service: &Service, now: Timestamp) -> bool {
     // A retry without an outdated task begins no update, so the next one finds no status.
     let is_failing = || {
-        let mut tasks = store.tasks_of_service(&before.id);
-        before.update_status.is_none()
-            && tasks.any(|it| it.is_wanted() && it.early_ends > 0)
-            && is_untried(store, before, now)
+        let mut tasks = store.tasks_of_service(&service.id);
+        service.update_status.is_none()
+            && tasks.any(|task| task.is_wanted() && task.early_ends > 0)
+            && is_untried(store, service, now)
     };
-    before.previous_spec.is_some()
-        && before.start_hold.is_none()
-        && !spec.mode.is_job()
-        && same.normalized() == spec.clone().normalized()
-        && (is_unfinished(store, before) || is_failing())
+    service.previous_spec.is_some()
+        && service.start_hold.is_none()
+        && !service.spec.mode.is_job()
+        && (is_unfinished(store, service) || is_failing())
+}
+
+/// Whether two specifications differ at most in their notation and their credentials.
+pub(crate) fn is_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    comparable(old) == comparable(new)
+}
+
+/// A specification without its notation and its credentials.
+pub(crate) fn comparable(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone().normalized();
+    spec.task.container.registry_auth.clear();
+    spec
 }
 
 fn is_only_forced(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let mut forced = old.clone();
     forced.task.force_update = new.task.force_update;
-    let credentials = &new.task.container.registry_auth;
-    forced.task.container.registry_auth.clone_from(credentials);
-    new.task.force_update > old.task.force_update && forced.normalized() == new.clone().normalized()
+    new.task.force_update > old.task.force_update && is_same(&forced, new)
+}
+
+fn is_only_scaled(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let scaled = || ServiceSpec {
+        mode: new.mode,
+        ..old.clone()
+    };
+    old.mode != new.mode && !new.mode.is_job() && is_same(&scaled(), new)
 }
 
 fn is_unfinished(store: &Store, service: &Service) -> bool {

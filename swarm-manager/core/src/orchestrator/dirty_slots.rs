@@ -105,7 +105,12 @@ impl SlotTracker {
     /// Classifies the slots of a pass. Those that the plan changes stay dirty, because its
     /// transaction may be refused.
     pub(super) fn learn(&mut self, context: Context<'_>, slots: &Slots<'_>, plan: &Plan) {
-        self.dirty = &plan.created | &slots.with_removed;
+        self.dirty = plan
+            .created
+            .iter()
+            .chain(slots.removed.keys())
+            .cloned()
+            .collect();
         if self.is_global {
             let nodes = context.draft.touched_nodes();
             self.dirty

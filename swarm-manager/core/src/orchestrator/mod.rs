@@ -1,9 +1,10 @@
 //! Reconciles each service's tasks with its spec. One pass examines the tasks of a service
 //! (`dirty_slots` says which) and decides what to create, stop, release and delete. It is
 //! level-triggered: the same state gives the same decisions, however often or why it runs. `mode`
-//! has the rules of each service mode, `restart` and `update` replace tasks, `handover` orders the
-//! steps of a stop-first update, `barrier` drains tasks before they stop, and `apply` writes the
-//! resulting plan. `changes` has what an update and a rollback do to the service itself, and
+//! has the rules of each service mode, `restart` and `update` replace tasks, `fallback` keeps a failed
+//! release from spreading, `handover` orders the steps of a stop-first update, `barrier` drains tasks
+//! before they stop, and `apply` writes the resulting
+//! plan. `changes` has what an update and a rollback do to the service itself, and
 //! `rebalance` works across services.
 //!
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A
@@ -13,6 +14,7 @@
 pub(crate) mod changes;
 pub(crate) mod cron;
 mod failed_job;
+mod fallback;
 mod orphans;
 mod reaper;
 pub(crate) mod rebalance;
@@ -40,6 +42,7 @@ use barrier::Barrier;
 pub(crate) use barrier::programmed::{Programmed, Wait};
 use dirty_slots::SlotSubset;
 pub(crate) use dirty_slots::SlotTracker;
+use fallback::Template;
 pub use rebalance::REBALANCE_AFTER;
 use slots::{SlotKey, Slots};
 pub(crate) use update::is_updating;
@@ -50,7 +53,7 @@ const LARGE_SERVICE: usize = 4;
 /// One decision about a service's tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Action {
-    /// Make a task from the service's current specification.
+    /// Make a task.
     Create(NewTask),
     /// Take a task out of traffic, then stop it for good.
     Stop { task: TaskId, desired: TaskState },
@@ -73,6 +76,7 @@ enum Action {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct NewTask {
     slot: SlotKey,
+    template: Template,
     /// Whether the task is only prepared, and starts when it is released.
     waits: bool,
     /// See [`swarm_model::types::Task::start_after`].
@@ -86,6 +90,7 @@ impl NewTask {
     fn at_once(slot: SlotKey) -> Self {
         Self {
             slot,
+            template: Template::Current,
             waits: false,
             start_after: Timestamp::default(),
             early_ends: 0,
@@ -101,6 +106,8 @@ struct Plan {
     wake: Option<Timestamp>,
     /// Slots that get a new task.
     created: BTreeSet<SlotKey>,
+    /// Those of them whose new task has an earlier specification.
+    outdated: BTreeSet<SlotKey>,
     /// Tasks that are to stop.
     stopping: BTreeSet<TaskId>,
     /// Tasks that run on a node that they must leave until their turn comes or their replacement
@@ -111,6 +118,9 @@ struct Plan {
 impl Plan {
     fn create(&mut self, task: NewTask) {
         self.created.insert(task.slot.clone());
+        if task.template != Template::Current {
+            self.outdated.insert(task.slot.clone());
+        }
         self.actions.push(Action::Create(task));
     }
 

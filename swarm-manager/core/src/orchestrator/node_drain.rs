@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use swarm_model::types::{Availability, MountKind, NodeState, Task, TaskState};
 
 use super::{
-    Context, NewTask, Plan, backoff, constraint_enforcer, restart,
+    Context, NewTask, Plan, Template, backoff, constraint_enforcer, fallback, restart,
     slots::{Slot, SlotKey},
     unschedulable::is_unschedulable,
 };
@@ -45,7 +45,7 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
             room = room.saturating_sub(usize::from(is_moving(context, slot)));
             continue;
         };
-        match progress(slot, leaving) {
+        match progress(context, slot, leaving) {
             Move::Waits(failed) => waiting.push((*key, leaving, failed)),
             Move::InProgress => {
                 room = room.saturating_sub(1);
@@ -69,6 +69,7 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
         if may_run_beside(leaving) {
             plan.staying.insert(leaving.id.clone());
             plan.create(NewTask {
+                template: fallback::for_replacement(context, leaving),
                 early_ends: failed.map_or(0, backoff::early_ends),
                 ..NewTask::at_once(key.clone())
             });
@@ -93,15 +94,21 @@ fn leaving<'t>(context: Context<'_>, slot: &Slot<'t>) -> Option<&'t Task> {
         .find(|task| task.status.state == TaskState::Running && must_leave(context, task))
 }
 
-fn progress<'t>(slot: &Slot<'t>, leaving: &Task) -> Move<'t> {
+fn progress<'t>(context: Context<'_>, slot: &Slot<'t>, leaving: &Task) -> Move<'t> {
     let Some(newest) = slot.newest().filter(|task| task.id != leaving.id) else {
         return Move::Waits(None);
     };
     // All but the newest have ended, or are about to.
     let newer = slot.tasks.iter().rev();
     let mut newer = newer.take_while(|task| task.id != leaving.id);
-    if newer.any(|task| restart::ended_by_itself(task) && task.status.state != TaskState::Rejected)
-    {
+    // The failure of a release that the replacement will not have says nothing about the old task.
+    let is_kept = || fallback::for_replacement(context, leaving) != Template::Current;
+    let has_failed = |task: &&Task| {
+        restart::ended_by_itself(task)
+            && task.status.state != TaskState::Rejected
+            && (task.spec_version == leaving.spec_version || !is_kept())
+    };
+    if newer.any(has_failed) {
         return Move::Over;
     }
     // A replacement may have got one of its own, which was stopped when its node became fit again.
@@ -147,7 +154,7 @@ fn is_moving(context: Context<'_>, slot: &Slot<'_>) -> bool {
 
 /// Whether the replacement on another node may run at the same time. Volumes and directories may be
 /// the same on all nodes.
-fn may_run_beside(task: &Task) -> bool {
+pub(super) fn may_run_beside(task: &Task) -> bool {
     task.mounts().all(|mount| {
         mount.read_only
             || match &mount.kind {

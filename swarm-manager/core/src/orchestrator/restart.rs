@@ -18,26 +18,27 @@ use core::time::Duration;
 use swarm_model::{
     floor,
     id::NodeId,
-    labels::node_wait,
+    labels::{node_wait, traffic},
     limits::MAX_TASK_HISTORY,
     rollout::is_task_dirty,
     types::{
-        Availability, ConditionKind, NodeState, RestartCondition, RestartPolicy, ServiceMode, Task,
-        TaskState,
+        Availability, ConditionKind, DEFAULT_STOP_GRACE_PERIOD, NodeState, RestartCondition,
+        RestartPolicy, Service, ServiceMode, Task, TaskState,
     },
 };
 
 use super::{
-    Action, Context, NewTask, Plan, backoff, constraint_enforcer, handover,
+    Action, Context, NewTask, Plan, Template, backoff, constraint_enforcer, fallback, handover,
+    node_drain::may_run_beside,
     slots::{Slot, SlotKey},
-    update::is_paused,
+    update::{is_paused, is_updating},
 };
 use crate::{
     scheduler::{fits_beside, is_stranded},
     volumes::{self, Hold},
 };
 
-/// How long a replacement waits at most for the old task to stop.
+/// How long a task may take to stop, beyond its grace period.
 const OLD_TASK_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a slot is tried again in one run of a cron job if the restart policy has no limit.
 const DEFAULT_RETRIES: u64 = 3;
@@ -272,8 +273,7 @@ fn may_replace(context: Context<'_>, task: &Task, plan: &mut Plan) -> bool {
         return true;
     }
     if is_outdated(context, task) {
-        // The update may come to the slot before; after the delay the slot gets the new
-        // specification in any case.
+        // The update may come to the slot meanwhile.
         return plan.has_passed(task.meta.updated_at, delay(task), context.now);
     }
     let created_at = task.meta.created_at;
@@ -281,9 +281,10 @@ fn may_replace(context: Context<'_>, task: &Task, plan: &mut Plan) -> bool {
 }
 
 fn replacement(context: Context<'_>, key: &SlotKey, task: &Task) -> NewTask {
+    let template = fallback::for_replacement(context, task);
     let (pause, early_ends) = if !ended_by_itself(task) {
         (Duration::ZERO, backoff::earlier_ends(task))
-    } else if is_outdated(context, task) {
+    } else if template == Template::Current && is_first_attempt(context, task) {
         (Duration::ZERO, 0)
     } else {
         // A task that ended during its own pause is treated as if it had ended at its start.
@@ -291,12 +292,23 @@ fn replacement(context: Context<'_>, key: &SlotKey, task: &Task) -> NewTask {
         let rest = backoff::pause(task).saturating_sub(context.now.since(ended_at));
         (rest, backoff::early_ends(task))
     };
+
     NewTask {
         slot: key.clone(),
+        template,
         waits: true,
         start_after: context.now + pause,
         early_ends,
     }
+}
+
+/// Whether a task's replacement is the first that an update tries in its slot. That includes an update
+/// that was sent again while the task was in a crash loop.
+fn is_first_attempt(context: Context<'_>, task: &Task) -> bool {
+    let is_retry = is_updating(context.service)
+        && task.early_ends > 0
+        && task.spec_version != context.service.spec_version;
+    is_retry || is_outdated(context, task)
 }
 
 /// Whether the service's specification has changed since the task was made: how the task ended says
@@ -330,7 +342,9 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
             && (!other.is_wanted() || other.draining || plan.stopping.contains(&other.id))
             && reachable(context, &other.node)
     };
-    let stopping: Vec<&Task> = slot.tasks.iter().copied().filter(stopping).collect();
+    let writing = slot.removed.iter().filter(|old| !may_run_beside(old));
+    let earlier = slot.tasks.iter().chain(writing).copied();
+    let stopping: Vec<&Task> = earlier.filter(stopping).collect();
     for old in stopping {
         // An update may stop the old task long after it has made the new one.
         let from = if old.spec_version < task.spec_version {
@@ -343,7 +357,11 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
         let runs_on = context.node(&old.node).is_some_and(floor::is_refused);
         if is_about_to_stop
             || runs_on
-            || !plan.has_passed(from, pause + OLD_TASK_TIMEOUT, context.now)
+            || !plan.has_passed(
+                from,
+                pause.saturating_add(stop_timeout(context.service, old)),
+                context.now,
+            )
             || (old.node == task.node && !fits_beside(context.draft, context.placements, task))
         {
             return;
@@ -352,6 +370,16 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
     plan.actions.push(Action::Release {
         task: task.id.clone(),
     });
+}
+
+/// How long another task waits at most for one that is about to stop.
+pub(super) fn stop_timeout(service: &Service, task: &Task) -> Duration {
+    let grace = task.spec.container.stop_grace_period;
+    let delay = traffic::stop_delay(&service.spec.annotations.labels);
+    let own = grace
+        .unwrap_or(DEFAULT_STOP_GRACE_PERIOD)
+        .saturating_add(delay);
+    OLD_TASK_TIMEOUT.saturating_add(own)
 }
 
 pub(super) fn reachable(context: Context<'_>, node: &NodeId) -> bool {

@@ -1,9 +1,6 @@
 //! The tasks of a service, grouped by slot.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 
 use swarm_model::{
     id::NodeId,
@@ -35,6 +32,8 @@ impl SlotKey {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Slot<'t> {
     pub(super) tasks: Vec<&'t Task>,
+    /// The tasks that had this slot before it was scaled away.
+    pub(super) removed: Vec<&'t Task>,
     /// Whether they are of one run of a cron job.
     pub(super) is_of_cron_job: bool,
     /// When the service was last woken. That begins its restart policy anew.
@@ -57,23 +56,27 @@ impl<'t> Slot<'t> {
 #[derive(Debug, Default)]
 pub(super) struct Slots<'t> {
     pub(super) by_key: BTreeMap<SlotKey, Slot<'t>>,
-    /// Slots with tasks that are being removed.
-    pub(super) with_removed: BTreeSet<SlotKey>,
+    /// The tasks that are being removed.
+    pub(super) removed: BTreeMap<SlotKey, Vec<&'t Task>>,
 }
 
 impl<'t> Slots<'t> {
     pub(super) fn of(tasks: Vec<&'t Task>, service: &Service) -> Self {
         let mut by_key: BTreeMap<SlotKey, Slot<'t>> = BTreeMap::new();
-        let mut with_removed = BTreeSet::new();
+        let mut removed: BTreeMap<SlotKey, Vec<&'t Task>> = BTreeMap::new();
         for task in tasks {
             if task.desired_state == TaskState::Remove {
-                with_removed.insert(SlotKey::of(service, task));
+                removed
+                    .entry(SlotKey::of(service, task))
+                    .or_default()
+                    .push(task);
             } else if is_of_current_run(service, task) && !service.is_on_trial(&task.id) {
                 let slot = by_key.entry(SlotKey::of(service, task)).or_default();
                 slot.tasks.push(task);
             }
         }
-        for slot in by_key.values_mut() {
+        for (key, slot) in &mut by_key {
+            slot.removed.extend(removed.get(key).into_iter().flatten());
             slot.is_of_cron_job = service.cron.is_some();
             slot.woken_at = service.woken_at();
             slot.tasks.sort_by(|a, b| {
@@ -81,10 +84,7 @@ impl<'t> Slots<'t> {
                 key(a).cmp(&key(b))
             });
         }
-        Self {
-            by_key,
-            with_removed,
-        }
+        Self { by_key, removed }
     }
 }
 

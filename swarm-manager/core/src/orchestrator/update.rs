@@ -42,6 +42,9 @@ enum Stage {
     Dirty,
     /// Its new task does not run yet.
     Moving,
+    /// Its tasks of this release kept failing before the update was sent again. Like a moving slot,
+    /// it keeps the update from the working ones.
+    Retried,
     /// Its new task runs since this moment, or ended then without running.
     Done(Timestamp),
 }
@@ -120,7 +123,7 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
         began: phase.began,
         rollback: phase.rollback,
     };
-    let idle = |(_, _, stage): &(_, _, Stage)| matches!(stage, Stage::Clean | Stage::Done(_));
+    let idle = |(_, _, stage): &(_, _, Stage)| !matches!(stage, Stage::Dirty | Stage::Moving);
     if !phase.running && progress.stages.iter().all(idle) {
         return;
     }
@@ -177,10 +180,15 @@ fn stage(
     running: bool,
     plan: &Plan,
 ) -> Stage {
+    if plan.outdated.contains(key) {
+        return Stage::Dirty;
+    }
     if plan.created.contains(key) {
         let replaces_old = slot.live().any(|task| dirty(context, task));
         return if running || replaces_old {
             Stage::Moving
+        } else if slot.live().any(|task| is_retried(context, task)) {
+            Stage::Retried
         } else {
             Stage::Clean
         };
@@ -195,6 +203,7 @@ fn stage(
         (true, true) => Stage::Moving,
         (true, false) => Stage::Dirty,
         (false, _) if finished_old => Stage::Dirty,
+        (false, _) if live().any(|task| is_retried(context, task)) => Stage::Retried,
         (false, _) if !running || unschedulable::lacked_capacity_before(context, slot) => {
             Stage::Clean
         }
@@ -208,6 +217,15 @@ fn stage(
             }
         }
     }
+}
+
+/// Whether a task that is up to date was made before the last request, in a crash loop that it has
+/// not ended.
+fn is_retried(context: Context<'_>, task: &Task) -> bool {
+    task.spec_version != context.service.spec_version
+        && task.early_ends > 0
+        && task.status.state != TaskState::Running
+        && !unschedulable::is_unschedulable(task)
 }
 
 /// Whether the task was taken off its node before it ran, which says nothing about the release.
@@ -341,6 +359,7 @@ impl Progress<'_> {
         for (_key, slot, stage) in &self.stages {
             match stage {
                 Stage::Clean | Stage::Dirty => {}
+                Stage::Retried => busy = busy.saturating_add(1),
                 Stage::Moving => {
                     busy = busy.saturating_add(1);
                     self.stop_old(context, slot, capacity_expected, plan);
@@ -361,8 +380,12 @@ impl Progress<'_> {
         };
         let room = usize::try_from(limit.saturating_sub(busy)).unwrap_or(usize::MAX);
         let mut room = room.min(MAX_BATCH);
-        for (key, slot, stage) in &self.stages {
-            if room > 0 && *stage == Stage::Dirty && self.begin(context, key, slot, plan) {
+        let mut waiting = Vec::from_iter(self.stages.iter().filter(|slot| slot.2 == Stage::Dirty));
+        // A release that fails costs nothing in a slot that does not serve.
+        let is_running = |task: &Task| task.status.state == TaskState::Running;
+        waiting.sort_by_key(|(_key, slot, _stage)| slot.live().any(is_running));
+        for (key, slot, _stage) in waiting {
+            if room > 0 && self.begin(context, key, slot, plan) {
                 room -= 1;
             }
         }
@@ -419,7 +442,7 @@ impl Progress<'_> {
                 && volumes::hold(context.draft, task) == Hold::Stays
                 && !context.node(&task.node).is_some_and(|it| context.fits(it))
         };
-        if slot.live().any(awaits_move) {
+        if plan.created.contains(key) || slot.live().any(awaits_move) {
             return false;
         }
         let failed = fresh(context, slot).filter(|task| restart::ended_by_itself(task));
@@ -453,7 +476,7 @@ impl Progress<'_> {
         let mut watched = false;
         for (_key, _slot, stage) in &self.stages {
             match stage {
-                Stage::Dirty | Stage::Moving => return,
+                Stage::Dirty | Stage::Moving | Stage::Retried => return,
                 Stage::Clean => {}
                 Stage::Done(at) => {
                     watched = true;

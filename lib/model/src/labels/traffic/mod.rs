@@ -10,6 +10,7 @@
 //! | `swarm.traffic.translate=connect` | socket-level load balancing, which is the default |
 //! | `swarm.traffic.source=gateway` | tasks see their network's gateway in place of the clients of published ports |
 //! | `swarm.traffic.drain-timeout=30s` | a task is stopped after this time even if some nodes still send it new connections |
+//! | `swarm.traffic.stop-delay=10s` | a task is listed as shutting down for this time before it gets its stop signal |
 //! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
 //! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
 //!
@@ -58,6 +59,9 @@ const MAX_WEIGHT: u32 = 100;
 const ALLOW: &str = "allow";
 /// Behind [`PREFIX`]: how long a task that is to stop waits for the nodes.
 const DRAIN_TIMEOUT: &str = "drain-timeout";
+/// How long a task runs on after the API has begun to show it as shutting down. Only managers read
+/// it.
+pub const STOP_DELAY: &str = "swarm.traffic.stop-delay";
 /// Behind [`PREFIX`]: the source address that tasks see for clients of published ports.
 const SOURCE: &str = "source";
 /// The value of [`SOURCE`].
@@ -108,8 +112,13 @@ pub enum InvalidRule {
     )]
     NothingTranslated,
     /// The value is no duration.
-    #[error("label {PREFIX}{DRAIN_TIMEOUT}: {0:?} is not a duration like 30s or 2m")]
-    DrainTimeout(String),
+    #[error("label {label}: {given:?} is not a duration like 30s or 2m")]
+    Duration {
+        /// The label.
+        label: String,
+        /// Its value.
+        given: String,
+    },
     /// A source is no subnet.
     #[error(
         "label {label}: {given:?} is not an IP address or subnet, such as 192.0.2.7 or 2001:db8::/32"
@@ -170,6 +179,24 @@ pub fn drain_timeout(labels: Option<&Labels>) -> Duration {
         .unwrap_or(DEFAULT)
 }
 
+/// The time that proxies which address a service's tasks get to notice that one is to stop.
+pub fn stop_delay(labels: &Labels) -> Duration {
+    let value = labels.get(STOP_DELAY);
+    let delay = value.and_then(|value| duration(STOP_DELAY, value).ok()?);
+    delay.unwrap_or_default()
+}
+
+/// Reads a duration. An empty value is none.
+fn duration(label: &str, value: &str) -> Result<Option<Duration>, InvalidRule> {
+    let invalid = || InvalidRule::Duration {
+        label: label.into(),
+        given: value.into(),
+    };
+    let given = swarm_go::value::given(value);
+    let read = given.map(|text| super::node_wait::duration(text).ok_or_else(invalid));
+    read.transpose()
+}
+
 /// What the labels of a service say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
@@ -214,12 +241,8 @@ impl Rules {
                 None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
                 None if name == SOURCE && value == GATEWAY => rules.masquerades = true,
                 None if name == SOURCE => return Err(InvalidRule::SeenSource(value.clone())),
-                None if name == DRAIN_TIMEOUT && value.trim().is_empty() => {}
-                None if name == DRAIN_TIMEOUT => {
-                    let invalid = || InvalidRule::DrainTimeout(value.clone());
-                    rules.drain_timeout =
-                        Some(crate::labels::node_wait::duration(value).ok_or_else(invalid)?);
-                }
+                None if name == DRAIN_TIMEOUT => rules.drain_timeout = duration(label, value)?,
+                None if label == STOP_DELAY => drop(duration(label, value)?),
                 None if name == ALLOW => rules.common = Some(sources(label, value)?),
                 Some((ALLOW, port)) => {
                     let (port, protocols) = port_and_protocols(port).ok_or_else(unknown)?;

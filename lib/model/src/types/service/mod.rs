@@ -123,8 +123,7 @@ impl ServiceSpec {
         self.notation = Vec::new();
         self.task_networks_left_out = false;
         self.insert_defaults();
-        self.task.restart.get_or_insert_default().window_left_out = true;
-        self.task.container.sort_lists();
+        self.task = self.task.normalized();
         self
     }
 
@@ -136,9 +135,24 @@ impl ServiceSpec {
         for config in configs.into_iter().filter(|_| !self.mode.is_job()) {
             config.get_or_insert_default().monitor_left_out = false;
         }
-        self.task.restart.get_or_insert_default().delay_left_out = false;
         self.endpoint.get_or_insert_default();
-        let grace_period = &mut self.task.container.stop_grace_period;
+        self.task.insert_defaults();
+    }
+}
+
+impl TaskSpec {
+    /// The template without the differences that mean nothing, see [`ServiceSpec::normalized`].
+    #[must_use]
+    pub fn normalized(mut self) -> Self {
+        self.insert_defaults();
+        self.restart.get_or_insert_default().window_left_out = true;
+        self.container.sort_lists();
+        self
+    }
+
+    fn insert_defaults(&mut self) {
+        self.restart.get_or_insert_default().delay_left_out = false;
+        let grace_period = &mut self.container.stop_grace_period;
         grace_period.get_or_insert(super::DEFAULT_STOP_GRACE_PERIOD);
     }
 }

@@ -354,7 +354,8 @@ fn a_version_goes_after_its_retention_once_no_spec_or_task_needs_it() {
     );
     cluster.run();
     cluster.pass(UPDATE * 2);
-    assert_eq!(wait(&mut cluster, half), ["four", "last", "three"]);
+    // Neither "two" nor "three" has ever run, so a rollback leads to "one".
+    assert_eq!(wait(&mut cluster, half), ["four", "last", "one"]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use alloc::{
 };
 
 use swarm_model::{
-    labels::node_wait,
+    labels::{node_wait, traffic},
     store::Store,
     time::Timestamp,
     types::{
@@ -90,11 +90,18 @@ fn completed_slots(store: &Store, service: &Service) -> u64 {
 
 /// A task as `service ps` shows it.
 pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
-    if task.is_wanted() && !task.status.state.is_terminal() && is_lost(store, &task, now) {
+    let is_given_up = || is_lost(store, &task, now) || awaits_stop_delay(store, &task);
+    if task.is_wanted() && !task.status.state.is_terminal() && is_given_up() {
         task.desired_state = TaskState::Shutdown;
     }
     let task = super::volumes::with_volumes(store, with_step_time(task), now);
     with_start_order(store, task)
+}
+
+/// Whether the task runs on only until the proxies that list tasks have dropped it.
+fn awaits_stop_delay(store: &Store, task: &Task) -> bool {
+    let delay = |service: &Service| traffic::stop_delay(&service.spec.annotations.labels);
+    task.draining && !store.service(&task.service).map_or_default(delay).is_zero()
 }
 
 /// Adds its beginning to the text of a slow step. An age would change with each poll.

@@ -5,6 +5,9 @@
 //! that nodes send it no new connections. The second changes its desired state, when every node
 //! that may send it connections has programmed the first, or after a timeout. The agent sends the
 //! stop signal only then, and the task finishes its connections in its grace period.
+//!
+//! A proxy that addresses tasks learns of the first write from the API. The label
+//! [`traffic::STOP_DELAY`] delays the second until it has.
 
 pub(crate) mod programmed;
 
@@ -66,12 +69,16 @@ impl<'p> Barrier<'p> {
             return draft.edit_task(id, |task| task.draining = true);
         }
         let (index, drained) = self.programmed.mark(task);
+        let delay = stop_delay(draft, task).saturating_sub(drained);
+        if !delay.is_zero() {
+            return self.wake_at(draft.now() + delay);
+        }
+
         let rest = timeout(draft, task).saturating_sub(drained);
         let late = self.late(draft, task, index);
         if !late.is_empty() {
             if !rest.is_zero() {
-                self.until = self.until.into_iter().chain([draft.now() + rest]).min();
-                return;
+                return self.wake_at(draft.now() + rest);
             }
             let nodes = names(draft, &late);
             let text = format!("stopped while it may still have got new connections from {nodes}");
@@ -83,6 +90,10 @@ impl<'p> Barrier<'p> {
             });
         }
         stop_now(draft, id, desired);
+    }
+
+    fn wake_at(&mut self, at: Timestamp) {
+        self.until = self.until.into_iter().chain([at]).min();
     }
 
     /// The nodes that may still send connections to a task.
@@ -108,6 +119,11 @@ impl<'p> Barrier<'p> {
 fn timeout(draft: &Draft<'_>, task: &Task) -> Duration {
     let service = draft.service(&task.service);
     traffic::drain_timeout(service.map(|service| &service.spec.annotations.labels))
+}
+
+fn stop_delay(draft: &Draft<'_>, task: &Task) -> Duration {
+    let service = draft.service(&task.service);
+    service.map_or_default(|service| traffic::stop_delay(&service.spec.annotations.labels))
 }
 
 /// Whether nodes may be sending connections to the task.

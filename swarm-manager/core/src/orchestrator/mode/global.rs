@@ -17,7 +17,7 @@ use super::job;
 use crate::orchestrator::{
     Context, NewTask, Plan,
     dirty_slots::SlotSubset,
-    restart,
+    fallback, restart,
     slots::{SlotKey, Slots},
     update,
 };
@@ -33,6 +33,7 @@ pub(in crate::orchestrator) fn decide(
     plan: &mut Plan,
 ) {
     let mut updatable = BTreeSet::new();
+    let mut template = None;
     let access = HostAccess::of(&context.service.spec.task.container);
     for node in nodes(context, part) {
         let key = SlotKey::Node(node.id.clone());
@@ -59,8 +60,15 @@ pub(in crate::orchestrator) fn decide(
                     updatable.insert(node.id.clone());
                 }
             }
-            Some(_) | None if may_start => {
+            slot if may_start && fallback::has_reached(context, slot) => {
                 plan.create(NewTask::at_once(key));
+            }
+            Some(_) | None if may_start => {
+                let template = template.get_or_insert_with(|| fallback::for_new_slot(context));
+                plan.create(NewTask {
+                    template: template.clone(),
+                    ..NewTask::at_once(key)
+                });
             }
             Some(_) | None => {}
         }

@@ -4,22 +4,18 @@
 //! runs stay with their logs. For a job with a schedule, `cron` decides when a run begins.
 
 use alloc::collections::BTreeSet;
-use core::time::Duration;
 
 use swarm_model::{
     labels::node_wait,
     limits,
     time::Timestamp,
-    types::{DEFAULT_STOP_GRACE_PERIOD, NodeState, Task, TaskState, Version},
+    types::{NodeState, Task, TaskState, Version},
 };
 
 use crate::orchestrator::{
     Context, NewTask, Plan, reaper, restart,
     slots::{Slot, SlotKey, Slots, is_of_current_run},
 };
-
-/// How long a run waits for a task of an earlier one, beyond that task's grace period.
-const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Returns whether the current run may get tasks.
 pub(in crate::orchestrator) fn end_earlier_runs(context: Context<'_>, plan: &mut Plan) -> bool {
@@ -67,8 +63,7 @@ pub(in crate::orchestrator) fn delays_run(
     let Some(node) = node.filter(|_| state >= TaskState::Assigned && !state.is_terminal()) else {
         return false;
     };
-    let grace = task.spec.container.stop_grace_period;
-    let longest = STOP_TIMEOUT.saturating_add(grace.unwrap_or(DEFAULT_STOP_GRACE_PERIOD));
+    let longest = restart::stop_timeout(context.service, task);
     // A task that drains gets its stop signal later.
     let mut end = began.max(task.meta.updated_at) + longest;
     if node.status.state == NodeState::Down {

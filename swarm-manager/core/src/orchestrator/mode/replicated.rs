@@ -1,22 +1,24 @@
 //! Replicated services: as many filled slots as replicas. New slots get the lowest free numbers.
-//! Scaling down first removes slots without a running task, then slots on the nodes with the most
-//! tasks of the service. If each slot has a volume, it removes the highest slots instead, and the
+//! Scaling down first removes slots without a running task and those of a paused update, then slots
+//! where the service has the most tasks: by its placement preferences, then by node. If each slot has a volume, it removes the highest slots instead, and the
 //! slot at the home of a shared volume goes last.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
+    string::String,
     vec::Vec,
 };
 
 use swarm_model::{
+    constraint,
     id::NodeId,
     limits,
-    types::TaskState,
+    types::{Task, TaskState},
     volumes::{followed, prototype},
 };
 
 use crate::orchestrator::{
-    Context, NewTask, Plan, node_drain, restart,
+    Context, NewTask, Plan, Template, fallback, node_drain, restart,
     slots::{Slot, SlotKey, Slots},
     update,
 };
@@ -76,61 +78,97 @@ fn choose_kept(
             .map(|(key, _slot)| (*key).clone())
             .collect();
     }
-    let mut by_priority: Vec<(KeepPriority, &SlotKey)> = filled
+    let mut ranked: Vec<Candidate<'_>> = filled
         .iter()
-        .map(|(key, slot)| (KeepPriority::of(context, slot), *key))
+        .map(|(key, slot)| Candidate::of(context, key, slot))
         .collect();
-    by_priority.sort();
-    // The second task on a node is removed before the first task of any node, and so on.
-    let mut copies: BTreeMap<NodeId, u64> = BTreeMap::new();
-    let mut ranked: Vec<(KeepPriority, u64, &SlotKey)> = Vec::with_capacity(by_priority.len());
-    for (priority, key) in by_priority {
-        let node = priority.node.clone();
-        let copy = copies.entry(node).or_default();
-        *copy = copy.saturating_add(1);
-        ranked.push((priority, *copy, key));
+    // The second task on a node is removed before the first task of any node. The same then holds
+    // for each preference, from the last to the first.
+    let levels = ranked.first().map_or(0, |first| first.path.len());
+    for level in (1..=levels).rev() {
+        ranked.sort_by_key(Candidate::order);
+        let mut counts: BTreeMap<Vec<String>, u64> = BTreeMap::new();
+        for candidate in &mut ranked {
+            candidate.path.truncate(level);
+            let count = counts.entry(candidate.path.clone()).or_default();
+            *count = count.saturating_add(1);
+            candidate.position = *count;
+        }
     }
-    ranked.sort_by(|a, b| {
-        let (a, b) = ((a.0.rank(), a.1, a.2), (b.0.rank(), b.1, b.2));
-        a.cmp(&b)
-    });
+
+    ranked.sort_by_key(Candidate::order);
     let kept = ranked.into_iter().take(limit);
-    kept.map(|(_priority, _copy, key)| key.clone()).collect()
+    kept.map(|candidate| candidate.key.clone()).collect()
+}
+
+/// A slot that may be scaled away.
+struct Candidate<'k> {
+    key: &'k SlotKey,
+    priority: KeepPriority,
+    /// Its node's value for each placement preference, and then that node.
+    path: Vec<String>,
+    /// Its place among the slots with the same path, from 1.
+    position: u64,
+}
+
+impl<'k> Candidate<'k> {
+    fn of(context: Context<'_>, key: &'k SlotKey, slot: &Slot<'_>) -> Self {
+        let id = node_of(slot);
+        let node = id.and_then(|id| context.node(id));
+        let preferences = context.service.spec.task.placement.spread.iter();
+        let values = preferences
+            .take(limits::MAX_PREFERENCES)
+            .map(|name| node.map_or_default(|node| constraint::node_value(name, node)));
+
+        Self {
+            key,
+            priority: KeepPriority::of(context, slot),
+            path: values
+                .chain([id.map_or("", NodeId::as_str).into()])
+                .collect(),
+            position: 0,
+        }
+    }
+
+    /// The smallest are kept.
+    fn order(&self) -> (KeepPriority, u64, &'k SlotKey) {
+        (self.priority, self.position, self.key)
+    }
+}
+
+fn node_of<'t>(slot: &Slot<'t>) -> Option<&'t NodeId> {
+    let mut nodes = slot.live().map(|task| &task.node);
+    nodes.find(|node| !node.is_empty())
 }
 
 /// How much a slot is worth keeping. The smallest values are kept.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "the criteria of an order")]
 struct KeepPriority {
     draining: bool,
     without_home: bool,
     unplaced: bool,
     idle: bool,
-    node: NodeId,
+    /// Whether it has only the release whose update is paused.
+    failed: bool,
 }
 
 impl KeepPriority {
     fn of(context: Context<'_>, slot: &Slot<'_>) -> Self {
         let live: Vec<_> = slot.live().collect();
-        let node = live
-            .iter()
-            .map(|task| &task.node)
-            .find(|node| !node.is_empty());
         Self {
             // The slot was chosen for removal in an earlier pass, and must be chosen again.
             draining: !live.is_empty() && live.iter().all(|task| task.draining),
             without_home: live
                 .iter()
                 .all(|task| followed(context.draft, task).is_empty()),
-            unplaced: node.is_none(),
+            unplaced: node_of(slot).is_none(),
             idle: live
                 .iter()
                 .all(|task| task.status.state != TaskState::Running),
-            node: node.cloned().unwrap_or_default(),
+            failed: update::is_paused(context.service)
+                && !live.iter().any(|task| update::dirty(context, task)),
         }
-    }
-
-    fn rank(&self) -> (bool, bool, bool, bool) {
-        (self.draining, self.without_home, self.unplaced, self.idle)
     }
 }
 
@@ -153,12 +191,21 @@ fn add_missing(
         .map(SlotKey::Number)
         .filter(|key| !stable.contains(key) && !kept.contains(key));
     // The next step adds the rest, so that no transaction is too large.
+    let template = fallback::for_new_slot(context);
     for key in free.take(missing.min(context.draft.capacity().objects)) {
-        // The task that a sleep has stopped may still have the slot's files open.
+        // A task that a sleep or scaling has stopped may still have the slot's files open.
+        let is_open = |task: &&Task| !task.status.state.is_terminal();
         let mut earlier = slots.by_key.get(&key).into_iter().flat_map(|it| &it.tasks);
-        let waits =
-            context.service.sleep.is_some() && earlier.any(|it| !it.status.state.is_terminal());
+        let mut removed = slots.removed.get(&key).into_iter().flatten();
+        let waits = (context.service.sleep.is_some() && earlier.any(is_open))
+            || removed.any(|task| is_open(task) && !node_drain::may_run_beside(task));
+        let is_reached = fallback::has_reached(context, slots.by_key.get(&key));
         plan.create(NewTask {
+            template: if is_reached {
+                Template::Current
+            } else {
+                template.clone()
+            },
             waits,
             ..NewTask::at_once(key)
         });

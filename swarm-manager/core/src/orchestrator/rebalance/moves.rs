@@ -18,8 +18,8 @@ use swarm_model::{
     labels::rebalance::is_auto,
     store::Draft,
     types::{
-        Availability, Controller, DEFAULT_STOP_GRACE_PERIOD, Decision, FailedMoves, Node,
-        NodeState, Service, Task, TaskMove, TaskMovePhase, TaskState,
+        Availability, Controller, Decision, FailedMoves, Node, NodeState, Service, Task, TaskMove,
+        TaskMovePhase, TaskState,
     },
 };
 
@@ -27,7 +27,10 @@ use super::{
     choice::{Move, is_unhealthy},
     edit,
 };
-use crate::{orchestrator::apply::make_replacement, volumes::hostname};
+use crate::{
+    orchestrator::{apply::make_replacement, restart::stop_timeout},
+    volumes::hostname,
+};
 
 /// How long the new task may wait for its addresses and for room on its node.
 const PLACE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,8 +38,6 @@ const PLACE_TIMEOUT: Duration = Duration::from_secs(30);
 const START_TIMEOUT: Duration = Duration::from_mins(10);
 /// The longest part of an update's monitor period for which it is watched. All other moves wait.
 const MAX_MONITOR: Duration = Duration::from_mins(1);
-/// How long the next move waits for the old task's end, besides its grace period.
-const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 /// A request ends after this many failed moves in a row.
 const MAX_ATTEMPTS: u32 = 3;
 
@@ -170,10 +171,9 @@ fn next(draft: &Draft<'_>, service: &Service, moving: &TaskMove, elapsed: Durati
     let is_stopping = moving.phase == TaskMovePhase::Stopping;
     let is_old_wanted = old.is_some_and(Task::is_wanted);
     if is_stopping && !is_old_wanted {
-        let grace = service.spec.task.container.stop_grace_period;
-        let limit = STOP_TIMEOUT.saturating_add(grace.unwrap_or(DEFAULT_STOP_GRACE_PERIOD));
-        let may_run = old.is_some() && source.is_some_and(|it| it.status.state != NodeState::Down);
-        let limit = if may_run { limit } else { Duration::ZERO };
+        let is_up = source.is_some_and(|node| node.status.state != NodeState::Down);
+        let running = old.filter(|_| is_up);
+        let limit = running.map_or_default(|task| stop_timeout(service, task));
         return after(limit, elapsed, Next::Finish);
     }
     let Some(new) = new else {

@@ -2,6 +2,7 @@
 
 use swarm_model::{
     labels::start,
+    rollout::replaces_tasks,
     time::Timestamp,
     types::{Controller, Decision, Service, ServiceMode, ServiceSpec, StartHold},
 };
@@ -112,12 +113,4 @@ fn is_same_release(old: &ServiceSpec, new: &ServiceSpec) -> bool {
         })
     });
     before.is_some() && before == after && old.image == new.image && !has_new_content
-}
-
-fn replaces_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let endpoint = |spec: &ServiceSpec| spec.endpoint.clone().unwrap_or_default();
-    let mut task = old.task.clone();
-    let credentials = &new.task.container.registry_auth;
-    task.container.registry_auth.clone_from(credentials);
-    task != new.task || endpoint(old) != endpoint(new)
 }

@@ -102,7 +102,7 @@ fn after_a_long_pull_the_new_task_still_waits_for_the_end_of_the_old_one() {
         cluster.settle();
         assert!(!of_version(&cluster, &id, 1).is_wanted());
         assert_eq!(of_version(&cluster, &id, 2).desired_state, TaskState::Ready);
-        cluster.set_clock(61);
+        cluster.set_clock(71);
         cluster.change_leader();
         cluster.settle();
         assert_eq!(
