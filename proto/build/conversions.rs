@@ -12,7 +12,12 @@ use prost_types::{
 
 /// Core types outside `swarm_model::types`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 21] = [
+const ELSEWHERE: [(&str, &str); 23] = [
+    ("swarm_model::types", "ReleaseOutcome"),
+    (
+        "swarm_model::requests",
+        "ReleaseRow ReleaseChange OpenedRelease StackRollback",
+    ),
     (
         "swarm_model::types",
         "Archive Repository BackupSnapshot=Snapshot BackupFault BackupRun BackupPhase Recovery RestoreOrder RestorePhase VolumeRestore",
@@ -99,7 +104,7 @@ const VARIANTS: [&str; 7] = [
 const TUPLES: [&str; 4] = ["Activities", "EndpointKey", "TaskStatuses", "Programmed"];
 
 /// Fields of core types that are never sent. The receiver sets them to their default.
-const KEPT: [(&str, &[&str]); 12] = [
+const KEPT: [(&str, &[&str]); 13] = [
     // Nodes need only know whether to keep their local copy.
     (
         "Archive",
@@ -137,6 +142,7 @@ const KEPT: [(&str, &[&str]); 12] = [
             "backups",
         ],
     ),
+    ("Deployment", &["restores"]),
     ("JobStatus", &["is_rollback"]),
     ("PluginState", &["pool", "error"]),
     ("RootCa", &["key_pem"]),
@@ -149,6 +155,7 @@ const KEPT: [(&str, &[&str]); 12] = [
             "rebalance",
             "author",
             "has_untried_change",
+            "release_outcome",
         ],
     ),
     ("StartHold", &["is_repaired"]),

@@ -18,7 +18,7 @@ use crate::{
     exposure,
     store::{Change, Object, Store, Transaction},
     time::Timestamp,
-    types::{FeatureLevel, NodeState},
+    types::{FeatureLevel, NodeState, RELEASES_LEVEL},
 };
 
 /// The first release of each level, beginning with level 1. The last one is this release.
@@ -60,6 +60,7 @@ const fn needed_by(object: &Object) -> Option<FeatureLevel> {
         | Object::Task(_)
         | Object::User(_)
         | Object::Volume(_) => None,
+        Object::Release(_) | Object::Revision(_) => Some(RELEASES_LEVEL),
     }
 }
 

@@ -10,7 +10,7 @@ use alloc::{
 use swarm_model::{
     id::ServiceId,
     image_reference::ImageReference,
-    labels::start,
+    labels::{start, update},
     limits::MAX_RELEASED_REPLICAS,
     types::{
         Labels, STACK_IMAGE_LABEL, STACK_LABEL, Service, ServiceMode, ServiceSpec, StoredFile,
@@ -134,7 +134,12 @@ fn copy_permitted(from: &ServiceSpec, to: &mut ServiceSpec) {
         *count = replicas(from);
     }
     let labels = &mut to.annotations.labels;
-    for name in [STACK_IMAGE_LABEL, start::RELEASE] {
+    for name in [
+        STACK_IMAGE_LABEL,
+        start::RELEASE,
+        update::PROMOTE,
+        update::RESTORE,
+    ] {
         labels.remove(name);
         let label = from.annotations.labels.get_key_value(name);
         labels.extend(label.map(|(name, value)| (name.clone(), value.clone())));

@@ -227,6 +227,7 @@ mod tests {
             volume_warning: String::new(),
             rebalanced: false,
             excused: false,
+            is_canary: false,
             inherited_volumes: Vec::new(),
         }
     }

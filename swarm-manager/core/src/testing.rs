@@ -70,6 +70,8 @@ pub(crate) struct Cluster {
     pub(crate) stuck: Vec<NodeId>,
     /// Nodes that report every service that may sleep as in use.
     pub(crate) busy: Vec<NodeId>,
+    /// The author of the next requests.
+    pub(crate) author: &'static str,
     /// Whether tasks run on after the managers have told them to stop.
     pub(crate) ignores_stops: bool,
     /// Whether the leader examines all slots of a service in every step.
@@ -94,6 +96,7 @@ impl Cluster {
             stuck: Vec::new(),
             busy: Vec::new(),
             broken: Vec::new(),
+            author: "admin",
             ignores_stops: false,
             is_forgetful: false,
         };
@@ -312,20 +315,33 @@ impl Cluster {
     pub(crate) fn create(&mut self, spec: ServiceSpec) -> Result<ServiceId, ControlError> {
         let (id, transaction) =
             control::create_service(&self.store, spec, self.now, &mut self.rng)?;
-        self.commit(transaction);
-        self.settle();
+        self.request(transaction);
         Ok(id)
     }
 
+    /// Commits a user's transaction as a manager does, and lets the leader react.
+    pub(crate) fn request(&mut self, transaction: Transaction) {
+        let transaction = control::record_releases(&self.store, transaction.by(self.author));
+        self.commit(transaction);
+        self.settle();
+    }
+
     pub(crate) fn update(&mut self, id: &ServiceId, change: impl FnOnce(&mut ServiceSpec)) {
+        self.try_update(id, change).unwrap();
+    }
+
+    pub(crate) fn try_update(
+        &mut self,
+        id: &ServiceId,
+        change: impl FnOnce(&mut ServiceSpec),
+    ) -> Result<(), ControlError> {
         let service = self.store.service(id).unwrap();
         let (version, mut spec) = (service.meta.version, service.spec.clone());
         change(&mut spec);
         let transaction =
-            control::update_service(&self.store, id, version, spec, false, "admin", self.now)
-                .unwrap();
-        self.commit(transaction);
-        self.settle();
+            control::update_service(&self.store, id, version, spec, false, self.author, self.now)?;
+        self.request(transaction);
+        Ok(())
     }
 
     /// `service rollback`.
@@ -333,9 +349,8 @@ impl Cluster {
         let service = self.service(id);
         let (version, spec) = (service.meta.version, service.spec.clone());
         let transaction =
-            control::update_service(&self.store, id, version, spec, true, "admin", self.now);
-        self.commit(transaction.unwrap());
-        self.settle();
+            control::update_service(&self.store, id, version, spec, true, self.author, self.now);
+        self.request(transaction.unwrap());
     }
 
     /// The images of the running tasks that are wanted, sorted.

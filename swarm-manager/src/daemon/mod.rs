@@ -532,6 +532,8 @@ impl Manager {
         swarm_loops::spawn_until("autolock", stopped(), keep);
         let plugins = network_plugins::run(Arc::clone(running));
         swarm_loops::spawn_until("network-plugins", stopped(), plugins);
+        let trials = api::agent_calls::trials::run(Arc::clone(running));
+        swarm_loops::spawn_until("trials", stopped(), trials);
         let backups = api::agent_calls::backups::run(Arc::clone(running));
         swarm_loops::spawn_until("backups", stopped(), backups);
         let (manager, raft) = (Arc::clone(self), running.raft.clone());

@@ -123,7 +123,7 @@ impl TaskFilters {
             let run = service.job_status.map(|job| job.iteration);
             // A client that has scaled the service down waits for the end of the removed tasks.
             (run.is_some() && run == task.job_iteration)
-                || (run.is_none() && task.desired_state == types::TaskState::Remove)
+                || (run.is_none() && task.desired_state == TaskState::Remove)
                 || !is_task_dirty(service, task, node)
         });
         self.filters.prefix("id", task.id.as_str())

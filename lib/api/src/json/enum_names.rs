@@ -2,8 +2,8 @@
 
 use swarm_model::types::{
     Availability, EndpointMode, FailureAction, NodeNetwork, NodeState, Outcome, Protocol,
-    PublishMode, Reachability, RestartCondition, Role, RunState, SeccompMode, SleepPhase,
-    TaskState, UpdateOrder, UpdateState,
+    PublishMode, Reachability, ReleaseOutcome, RestartCondition, Role, RunState, SeccompMode,
+    SleepPhase, TaskState, TrialState, UpdateOrder, UpdateState,
 };
 
 use crate::HttpError;
@@ -55,6 +55,13 @@ enum_names!(Outcome, "invalid Outcome: \"{}\""; Done = "done", Waiting = "waitin
 enum_names!(SleepPhase, "invalid State: \"{}\"";
     Awake = "awake", Draining = "draining", Checking = "checking", Asleep = "asleep",
     Waking = "waking", Failed = "failed");
+enum_names!(TrialState, "invalid State: \"{}\"";
+    Waiting = "waiting", Starting = "starting", Running = "running", Failed = "failed",
+    Promoted = "promoted", Over = "over");
+enum_names!(ReleaseOutcome, "invalid Outcome: \"{}\"";
+    Completed = "completed", Superseded = "superseded", Starting = "starting", Updating = "updating",
+    Trial = "trial", RolledBack = "rolled-back", Paused = "paused", Failed = "failed",
+    Incomplete = "incomplete");
 enum_names!(RunState, "invalid State: \"{}\"";
     Running = "running", Succeeded = "succeeded", Failed = "failed", TimedOut = "timed-out");
 enum_names!(EndpointMode, "invalid resolution mode: \"{}\""; Vip = "vip", DnsRoundRobin = "dnsrr");

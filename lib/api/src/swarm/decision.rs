@@ -9,7 +9,7 @@ pub struct Decision {
     /// When.
     #[core(at)]
     pub time: String,
-    /// `versions`, `devices`, `cron`, `start` or `rebalance`.
+    /// `versions`, `devices`, `cron`, `start`, `rebalance`, `update`, `sleep` or `canary`.
     pub controller: String,
     /// A stable word for scripts.
     pub action: String,

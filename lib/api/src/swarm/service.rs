@@ -6,7 +6,11 @@ use swarm_model::{requests, types};
 use crate::{
     json::convert::to_json,
     swarm::{
-        cron::CronStatus, decision::Decision, endpoint::Endpoint, service_spec::ServiceSpec,
+        cron::CronStatus,
+        decision::Decision,
+        endpoint::Endpoint,
+        extensions::release::{Release, Trial},
+        service_spec::ServiceSpec,
         sleep::SleepStatus,
     },
 };
@@ -69,6 +73,15 @@ pub struct Service {
     #[core(sleep)]
     #[omitempty]
     pub sleep_status: Option<SleepStatus>,
+    /// The canaries of an update that waits for their promotion. Docker has none.
+    #[core(none)]
+    #[omitempty]
+    pub trial: Option<Trial>,
+    /// The releases that have changed it, the newest first. Only an inspection has them, and Docker's
+    /// has none.
+    #[core(none)]
+    #[omitempty]
+    pub releases: Vec<Release>,
     /// The controllers' latest decisions, oldest first. Docker has none.
     #[omitempty]
     pub decisions: Vec<Decision>,
@@ -191,6 +204,7 @@ impl Service {
             // As it was sent, also in Docker.
             previous_spec: previous.map(|spec| ServiceSpec::from_core(spec, false)),
             update_status: to_json(&service.shown_update_status()),
+            trial: to_json(&service.open_trial()),
             ..to_json(service)
         }
     }

@@ -67,6 +67,10 @@ pub struct Task {
     /// Number of the job's run that the task belongs to.
     #[omitempty]
     pub job_iteration: Option<Version>,
+    /// Whether it tries a release beside its slot's task. Docker has no such member.
+    #[omitempty]
+    #[core(is_canary)]
+    pub canary: bool,
     /// Always `null`, because cluster volumes are not supported.
     #[core(none)]
     pub volumes: Option<Value>,

@@ -298,7 +298,7 @@ fn is_bookkeeping(old: &Object, new: &Object) -> bool {
 fn subject(object: &Object) -> Option<(&'static str, String, String)> {
     let named = |kind, id: &str, name: &str| Some((kind, id.to_owned(), name.to_owned()));
     match object {
-        Object::Cluster(_) | Object::Bans(_) => None,
+        Object::Cluster(_) | Object::Bans(_) | Object::Release(_) | Object::Revision(_) => None,
         Object::Node(node) => {
             let hostname = node.description.as_ref().map(|found| &found.hostname);
             let name = Some(&node.spec.annotations.name).filter(|name| !name.is_empty());
@@ -363,7 +363,9 @@ fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
         | Object::Network(_)
         | Object::File(_)
         | Object::Bans(_)
-        | Object::User(_) => BTreeMap::new(),
+        | Object::User(_)
+        | Object::Release(_)
+        | Object::Revision(_) => BTreeMap::new(),
     }
 }
 

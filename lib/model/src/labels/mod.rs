@@ -6,7 +6,7 @@
 //! | `review` | what is refused, and what gets a warning |
 //! | `restrictions` | the allow lists and policies that a deployment or a rollback keeps |
 //! | `near_miss` | the labels that an unknown name may stand for |
-//! | `traffic`, `policy`, `volume`, `backup`, `node_wait`, `cron`, `rebalance`, `sleep`, `start` | what the values mean |
+//! | `traffic`, `policy`, `volume`, `backup`, `node_wait`, `cron`, `rebalance`, `sleep`, `start`, `update` | what the values mean |
 
 pub mod backup;
 pub mod cron;
@@ -23,6 +23,7 @@ pub mod table;
 #[cfg(test)]
 mod tests;
 pub mod traffic;
+pub mod update;
 pub mod volume;
 
 use alloc::borrow::Cow;

@@ -1,7 +1,7 @@
 //! The labels that restrict a service's traffic: its allow lists and its policy. Only a user's request
 //! opens a port, so a deployment and an automatic rollback keep some that their specifications lack.
 
-use alloc::{collections::BTreeSet, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 use super::{policy, traffic};
 use crate::types::{Labels, ServiceSpec};
@@ -24,6 +24,13 @@ pub enum Sender {
 pub fn by_hand(labels: &Labels) -> BTreeSet<&str> {
     let names = labels.get(BY_HAND).map_or("", String::as_str);
     swarm_go::value::list(names).collect()
+}
+
+/// `LABEL=VALUE` of the labels that protect traffic or data, and that `new` lacks.
+pub fn lost(old: &Labels, new: &Labels) -> impl Iterator<Item = String> {
+    let protects = |name: &str| is_restriction(name) || name.starts_with("swarm.volume.");
+    let lost = (old.iter()).filter(move |(name, _)| protects(name) && !new.contains_key(*name));
+    lost.map(|(name, value)| format!("{name}={value}"))
 }
 
 fn is_restriction(name: &str) -> bool {
@@ -125,8 +132,6 @@ pub fn keep_through_rollback(failed: &ServiceSpec, restored: &mut ServiceSpec) -
 
 #[cfg(test)]
 mod tests {
-    use alloc::format;
-
     use super::*;
     use crate::{
         fixtures::port,

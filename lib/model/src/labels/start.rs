@@ -15,6 +15,8 @@ pub use crate::types::START_AFTER_LABEL as AFTER;
 pub const PREFIX: &str = "swarm.start.";
 /// The label that services of one deployment share.
 pub const RELEASE: &str = "swarm.start.release";
+/// The action of the decision with which a rollout waits for the canaries of another service.
+pub const AWAITS_TRIAL: &str = "trial";
 /// The longest value of [`RELEASE`]: that of an image's tag.
 const RELEASE_LENGTH: usize = 128;
 

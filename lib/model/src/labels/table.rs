@@ -10,7 +10,8 @@ use swarm_go::value::{boolean, given};
 
 use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Task, Volume};
 use super::{
-    backup, cron, ingress_address, node_wait, policy, rebalance, sleep, start, traffic, volume,
+    backup, cron, ingress_address, node_wait, policy, rebalance, sleep, start, traffic, update,
+    volume,
 };
 use crate::{devices, exposure, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
 
@@ -96,9 +97,13 @@ impl Kind {
     /// Under these prefixes a request may add no unknown label. Stored objects keep theirs.
     pub(super) const fn claimed(self) -> &'static [&'static str] {
         match self {
-            Self::Service | Self::Task => {
-                &[cron::PREFIX, sleep::PREFIX, start::PREFIX, "swarm.volume."]
-            }
+            Self::Service | Self::Task => &[
+                cron::PREFIX,
+                sleep::PREFIX,
+                start::PREFIX,
+                update::PREFIX,
+                "swarm.volume.",
+            ],
             Self::Container => &[traffic::PREFIX],
             Self::Network => &["swarm.network.", traffic::PREFIX],
             Self::Secret => &["swarm.backup."],
@@ -286,6 +291,30 @@ pub const LABELS: &[Label] = &[
         value: Some(("a version, such as `1.4.2`", |it| text(start::release(it)))),
         effect: "A rollout also waits until the others have \
             [the same value](../run/start-order.md#with-dockers-client).",
+        ..PLAIN
+    },
+    Label {
+        name: update::CANARY,
+        of: &[Service],
+        value: Some(("a number of tasks: `1`, or `1:10m`", |labels| {
+            text(update::canaries(labels))
+        })),
+        effect: "An update first starts so many [canaries](../run/releases.md#canaries). It goes \
+            on after the time, or after a promotion.",
+        ..PLAIN
+    },
+    Label {
+        name: update::PROMOTE,
+        of: &[Service],
+        value: Some(("a release's number", read_release_command)),
+        effect: "Promotes that release's canaries. The label is not stored.",
+        ..PLAIN
+    },
+    Label {
+        name: update::RESTORE,
+        of: &[Service],
+        value: Some(("a release's number", read_release_command)),
+        effect: "Rolls the service back to that release. The label is not stored.",
         ..PLAIN
     },
     Label {
@@ -540,6 +569,10 @@ fn text<T, E: ToString>(parsed: Result<T, E>) -> Result<(), String> {
 
 fn read_cron(labels: &Labels) -> Result<(), String> {
     text(cron::Settings::of(labels))
+}
+
+fn read_release_command(labels: &Labels) -> Result<(), String> {
+    text(update::command(labels))
 }
 
 fn read_traffic(labels: &Labels) -> Result<(), String> {

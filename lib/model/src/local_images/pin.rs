@@ -108,7 +108,8 @@ pub fn pinned_by(services: &[Service], name: &ImageReference) -> Vec<LocalImage>
 pub fn needed_by(service: &Service) -> impl Iterator<Item = &String> {
     let specs = [&service.spec].into_iter().chain(&service.previous_spec);
     let specs = specs.chain(&service.waiting_specs);
-    specs.filter_map(|spec| Some(&spec.task.local_image.as_ref()?.digest))
+    let digests = specs.filter_map(|spec| Some(&spec.task.local_image.as_ref()?.digest));
+    digests.chain(Some(&service.rollback_image).filter(|digest| !digest.is_empty()))
 }
 
 /// The digests that any service needs, as a node's assignments have them.

@@ -41,8 +41,8 @@ pub mod prelude {
         id::{FileId, NodeId, ServiceId},
         requests::{
             ApiCertificate, BackupChange, BackupChanged, BackupReport, ClusterChange, Deployment,
-            DeploymentPlan, Grant, Leftover, Preview, RebalancePlan, Rotation, ServiceCounts,
-            TaskScope, VolumeChange,
+            DeploymentPlan, Grant, Leftover, OpenedRelease, Preview, RebalancePlan, ReleaseRow,
+            Rotation, ServiceCounts, StackRollback, TaskScope, VolumeChange,
         },
         types::{
             BanChange, BanOutcome, BanShard, Cluster, FileKind, FileSpec, Network, NetworkSpec,
@@ -148,6 +148,37 @@ macro_rules! control_calls {
             /// Gets a task.
             read task(reference: &str) -> Task
                 = get_task(Reference { text: reference });
+
+            // Releases.
+
+            /// Makes the changes of a deployment, if its plan has this token. The reply has only a
+            /// refusal.
+            write apply_deployment(deployment: &Deployment, token: &str) -> DeploymentPlan
+                = apply_deployment(ApplyDeploymentRequest { deployment, token }) within 600;
+
+            /// Gets the releases of a stack, the newest first.
+            list stack_history(stack: &str) -> Vec<ReleaseRow>
+                = list_stack_releases(Reference { text: stack }) in ListStackReleasesStream;
+
+            /// Gets the releases that have changed a service, the newest first.
+            list service_history(reference: &str) -> Vec<ReleaseRow>
+                = list_service_releases(Reference { text: reference }) in ListServiceReleasesStream;
+
+            /// Gets the specification with which a service would return to a release.
+            read restored_spec(id: &ServiceId, number: u64) -> ServiceSpec
+                = get_restored_spec(RestoredSpecRequest { id, number });
+
+            /// Begins a release, which the author's next changes of the stack join.
+            write open_release(stack: &str) -> OpenedRelease
+                = open_release(Reference { text: stack });
+
+            /// Ends the author's release. One without a change is deleted.
+            write close_release(stack: &str, number: u64, is_complete: bool) -> ()
+                = close_release(CloseReleaseRequest { stack, number, is_complete });
+
+            /// Returns a stack to an earlier release, and returns the plan of that.
+            write roll_back_stack(rollback: &StackRollback) -> DeploymentPlan
+                = roll_back_stack(StackRollback(rollback)) within 600;
 
             // Networks and bans.
 

@@ -23,6 +23,8 @@ pub struct Deployment {
     pub services: Vec<DeployedService>,
     /// Whether only a refusal and the steps of secrets and configs are wanted.
     pub checks_only: bool,
+    /// The release to which it rolls its stack back. Only the leader sets it.
+    pub restores: Option<u64>,
 }
 
 /// A network that does not exist yet.
@@ -63,6 +65,10 @@ pub struct DeploymentPlan {
     pub omission: Option<Omission>,
     /// The first request that would fail.
     pub refusal: Option<PlanRefusal>,
+    /// The token with which a deployment does exactly this. A leader of 0.6.0 sends none.
+    pub token: String,
+    /// See [`Deployment::restores`].
+    pub restores: Option<u64>,
 }
 
 impl DeploymentPlan {

@@ -12,6 +12,7 @@ mod lookup;
 pub mod port_conflicts;
 mod problem;
 mod public_error;
+mod releases;
 mod replies;
 mod store_errors;
 
@@ -33,6 +34,7 @@ pub use lookup::{
 pub use port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use problem::{Findings, ManagerFinding, Problem, ProblemKind, SwarmCounts};
 pub use public_error::public_error;
+pub use releases::{OpenedRelease, ReleaseChange, ReleaseRow, StackRollback};
 pub use replies::{
     ApiCertificate, Grant, PlacedTasks, PlannedMove, Preview, RebalancePlan, RefusedNodes,
     RotatedService, Rotation, SecretReply, ServiceCounts, StayingService,

@@ -11,8 +11,8 @@ use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     time::Timestamp,
     types::{
-        BanShard, Cluster, FileKind, Meta, Network, Node, Service, StoredFile, Task, TaskProgress,
-        User, Version, Volume,
+        BanShard, Cluster, FileKind, Meta, Network, Node, Release, ReleaseId, Revision, Service,
+        StoredFile, Task, TaskProgress, User, Version, Volume,
     },
 };
 
@@ -37,6 +37,10 @@ pub enum Kind {
     Bans,
     /// A user.
     User,
+    /// A release.
+    Release,
+    /// A release's change of a service.
+    Revision,
 }
 
 impl fmt::Display for Kind {
@@ -51,6 +55,8 @@ impl fmt::Display for Kind {
             Self::Volume => "volume",
             Self::Bans => "ban shard",
             Self::User => "user",
+            Self::Release => "release",
+            Self::Revision => "revision",
         })
     }
 }
@@ -76,6 +82,10 @@ pub enum ObjectId {
     Bans(u8),
     /// The user with this name.
     User(String),
+    /// A release.
+    Release(Box<ReleaseId>),
+    /// A release's change of the service with this name.
+    Revision(Box<(ReleaseId, String)>),
 }
 
 impl ObjectId {
@@ -91,6 +101,8 @@ impl ObjectId {
             Self::Volume(_) => Kind::Volume,
             Self::Bans(_) => Kind::Bans,
             Self::User(_) => Kind::User,
+            Self::Release(_) => Kind::Release,
+            Self::Revision(_) => Kind::Revision,
         }
     }
 }
@@ -105,6 +117,8 @@ impl fmt::Display for ObjectId {
             Self::Network(id) => id.as_str(),
             Self::File(_, id) => id.as_str(),
             Self::Volume(name) | Self::User(name) => name,
+            Self::Release(id) => return write!(f, "{} {id}", self.kind()),
+            Self::Revision(id) => return write!(f, "{} in release {}", id.1, id.0),
             Self::Bans(number) => return write!(f, "{} {number}", self.kind()),
         };
         write!(f, "{} {id}", self.kind())
@@ -137,6 +151,10 @@ pub enum Object {
     Bans(BanShard),
     /// A user.
     User(User),
+    /// A release.
+    Release(Release),
+    /// A release's change of a service.
+    Revision(Box<Revision>),
 }
 
 impl Object {
@@ -152,6 +170,10 @@ impl Object {
             Self::Volume(object) => ObjectId::Volume(object.name.clone()),
             Self::Bans(object) => ObjectId::Bans(object.number),
             Self::User(object) => ObjectId::User(object.spec.name.clone()),
+            Self::Release(object) => ObjectId::Release(Box::new(object.id.clone())),
+            Self::Revision(object) => {
+                ObjectId::Revision(Box::new((object.release.clone(), object.service.clone())))
+            }
         }
     }
 
@@ -167,6 +189,8 @@ impl Object {
             Self::Volume(object) => object.meta,
             Self::Bans(object) => object.meta,
             Self::User(object) => object.meta,
+            Self::Release(object) => object.meta,
+            Self::Revision(object) => object.meta,
         }
     }
 
@@ -181,6 +205,8 @@ impl Object {
             Self::Volume(object) => &mut object.meta,
             Self::Bans(object) => &mut object.meta,
             Self::User(object) => &mut object.meta,
+            Self::Release(object) => &mut object.meta,
+            Self::Revision(object) => &mut object.meta,
         }
     }
 }

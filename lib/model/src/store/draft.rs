@@ -283,7 +283,12 @@ impl<'a> Draft<'a> {
             ObjectId::Service(id) => self.over.services.contains_key(id),
             ObjectId::Task(id) => !self.untouched(id),
             ObjectId::Network(id) => self.over.networks.contains_key(id),
-            ObjectId::File(..) | ObjectId::Bans(_) | ObjectId::User(_) => false, // only users change these
+            // Only users change these.
+            ObjectId::File(..)
+            | ObjectId::Bans(_)
+            | ObjectId::User(_)
+            | ObjectId::Release(_)
+            | ObjectId::Revision(_) => false,
             ObjectId::Volume(name) => self.over.volumes.contains_key(name),
         }
     }
@@ -316,6 +321,9 @@ impl<'a> Draft<'a> {
             Object::Volume(volume) => base.volume(&volume.name) == Some(volume),
             Object::Bans(shard) => base.ban_shard(shard.number) == Some(shard),
             Object::User(user) => base.user(&user.spec.name) == Some(user),
+            Object::Release(_) | Object::Revision(_) => {
+                base.get(&object.id()).as_ref() == Some(object)
+            }
         }
     }
 

@@ -14,8 +14,8 @@ use super::{Object, ObjectId, table::Table};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     types::{
-        Attachment, BanShard, Cluster, FileKind, Network, Node, Protocol, PublishMode, Service,
-        StoredFile, Task, User, Volume,
+        Attachment, BanShard, Cluster, FileKind, Network, Node, Protocol, PublishMode, Release,
+        ReleaseId, Revision, Service, StoredFile, Task, User, Volume,
     },
 };
 
@@ -31,6 +31,8 @@ pub struct Tables {
     pub volumes: Table<String, Volume>,
     pub bans: Table<u8, BanShard>,
     pub users: Table<String, User>,
+    pub releases: Table<ReleaseId, Release>,
+    pub revisions: Table<(ReleaseId, String), Revision>,
     indexes: Indexes,
 }
 
@@ -69,6 +71,11 @@ impl Tables {
             Object::Volume(object) => self.volumes.insert(object.name.clone(), object),
             Object::Bans(object) => self.bans.insert(object.number, object),
             Object::User(object) => self.users.insert(object.spec.name.clone(), object),
+            Object::Release(object) => self.releases.insert(object.id.clone(), object),
+            Object::Revision(object) => {
+                let key = (object.release.clone(), object.service.clone());
+                self.revisions.insert(key, *object);
+            }
         }
         old
     }
@@ -88,6 +95,12 @@ impl Tables {
             ObjectId::Volume(name) => self.volumes.remove(name).map(Object::Volume),
             ObjectId::Bans(number) => self.bans.remove(number).map(Object::Bans),
             ObjectId::User(name) => self.users.remove(name).map(Object::User),
+            ObjectId::Release(id) => self.releases.remove(id).map(Object::Release),
+            ObjectId::Revision(id) => self
+                .revisions
+                .remove(id)
+                .map(Box::new)
+                .map(Object::Revision),
         };
         if let Some(old) = &old {
             self.indexes.remove(old);
@@ -116,7 +129,7 @@ impl Tables {
         self.tasks.remove(id)
     }
 
-    /// All objects but secrets, configs, bans and users, those first that others refer to.
+    /// All objects but secrets, configs, bans, users and histories, those first that others refer to.
     pub(crate) fn into_objects(self) -> impl Iterator<Item = Object> {
         let cluster = self.cluster.into_iter().map(Object::Cluster);
         cluster
@@ -153,6 +166,11 @@ impl Tables {
             ObjectId::Volume(name) => self.volumes.get(name).cloned().map(Object::Volume),
             ObjectId::Bans(number) => self.bans.get(number).cloned().map(Object::Bans),
             ObjectId::User(name) => self.users.get(name).cloned().map(Object::User),
+            ObjectId::Release(id) => self.releases.get(&**id).cloned().map(Object::Release),
+            ObjectId::Revision(id) => {
+                let revision = self.revisions.get(&**id).cloned();
+                revision.map(Box::new).map(Object::Revision)
+            }
         }
     }
 
@@ -245,7 +263,11 @@ impl Tables {
 impl Indexes {
     fn add(&mut self, object: &Object) {
         match object {
-            Object::Cluster(_) | Object::Bans(_) | Object::User(_) => {}
+            Object::Cluster(_)
+            | Object::Bans(_)
+            | Object::User(_)
+            | Object::Release(_)
+            | Object::Revision(_) => {}
             Object::Node(node) => {
                 if node.manager.is_some() {
                     self.members.insert(node.id.clone());
@@ -272,7 +294,11 @@ impl Indexes {
 
     fn remove(&mut self, object: &Object) {
         match object {
-            Object::Cluster(_) | Object::Bans(_) | Object::User(_) => {}
+            Object::Cluster(_)
+            | Object::Bans(_)
+            | Object::User(_)
+            | Object::Release(_)
+            | Object::Revision(_) => {}
             Object::Node(node) => {
                 self.members.remove(&node.id);
                 self.remove_addresses(object, node.attachments());

@@ -16,6 +16,7 @@ mod draft;
 mod file_versions;
 mod index;
 mod references;
+mod releases;
 mod size;
 mod start_cycles;
 mod table;
@@ -143,6 +144,13 @@ impl Store {
             .chain(self.volumes().cloned().map(Object::Volume))
             .chain(self.bans().cloned().map(Object::Bans))
             .chain(self.users().cloned().map(Object::User))
+            .chain(self.tables.releases.values().cloned().map(Object::Release))
+            .chain(
+                self.revisions()
+                    .cloned()
+                    .map(Box::new)
+                    .map(Object::Revision),
+            )
     }
 
     /// Applies the transaction in the Raft entry `index`: either all of its changes or none.
@@ -257,7 +265,9 @@ impl Store {
             | Object::Task(_)
             | Object::Volume(_)
             | Object::Bans(_)
-            | Object::User(_) => {
+            | Object::User(_)
+            | Object::Release(_)
+            | Object::Revision(_) => {
                 return Ok(());
             }
         };
@@ -316,7 +326,9 @@ impl Store {
             | Object::File(_)
             | Object::Volume(_)
             | Object::Bans(_)
-            | Object::User(_) => (None, None, 0),
+            | Object::User(_)
+            | Object::Release(_)
+            | Object::Revision(_) => (None, None, 0),
         };
         // Room is made first, or the ring would double and use all of its memory in turn.
         if self.recent.len() >= RECENT_CHANGES
@@ -359,6 +371,8 @@ impl Store {
             ObjectId::Volume(name) => self.volume(name)?.meta,
             ObjectId::Bans(number) => self.ban_shard(*number)?.meta,
             ObjectId::User(name) => self.user(name)?.meta,
+            ObjectId::Release(id) => self.tables.releases.get(&**id)?.meta,
+            ObjectId::Revision(id) => self.tables.revisions.get(&**id)?.meta,
         };
         Some(meta.version)
     }
@@ -536,7 +550,9 @@ impl Store {
                 | ObjectId::File(..)
                 | ObjectId::Volume(_)
                 | ObjectId::Bans(_)
-                | ObjectId::User(_) => None,
+                | ObjectId::User(_)
+                | ObjectId::Release(_)
+                | ObjectId::Revision(_) => None,
             });
         nodes.collect()
     }

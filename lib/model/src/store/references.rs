@@ -168,7 +168,9 @@ pub(super) fn check_put(
         | Object::File(_)
         | Object::Volume(_)
         | Object::Bans(_)
-        | Object::User(_) => Ok(()),
+        | Object::User(_)
+        | Object::Release(_)
+        | Object::Revision(_) => Ok(()),
     }
 }
 
@@ -298,7 +300,9 @@ pub(super) fn check_remove(store: &Store, id: &ObjectId) -> Result<(), StoreErro
         | ObjectId::Task(_)
         | ObjectId::Volume(_)
         | ObjectId::Bans(_)
-        | ObjectId::User(_) => Ok(()),
+        | ObjectId::User(_)
+        | ObjectId::Release(_)
+        | ObjectId::Revision(_) => Ok(()),
     }
 }
 

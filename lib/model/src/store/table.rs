@@ -3,7 +3,7 @@
 //! use.
 
 use alloc::{collections::BTreeMap, sync::Arc};
-use core::borrow::Borrow;
+use core::{borrow::Borrow, ops::Range};
 
 /// Objects by identifier.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +33,10 @@ impl<K: Ord, V: Clone> Table<K, V> {
 
     pub fn values(&self) -> impl ExactSizeIterator<Item = &V> {
         self.0.values().map(AsRef::as_ref)
+    }
+
+    pub fn range(&self, keys: Range<K>) -> impl DoubleEndedIterator<Item = &V> {
+        self.0.range(keys).map(|(_key, value)| value.as_ref())
     }
 
     pub fn into_values(self) -> impl Iterator<Item = V> {

@@ -45,6 +45,7 @@ fn the_store_imports_only_data_types() {
         include_str!("file_versions.rs"),
         include_str!("index.rs"),
         include_str!("references.rs"),
+        include_str!("releases.rs"),
         include_str!("size.rs"),
         include_str!("start_cycles.rs"),
         include_str!("table.rs"),

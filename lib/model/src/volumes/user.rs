@@ -80,11 +80,11 @@ fn access(spec: &ServiceSpec, volume: &Volume, mount: &Mounted, own: VolumePolic
     }
 }
 
-/// The volume with data that a service had at the path where it now mounts `new`, which has none.
+/// The volume with data that a service last had at the path where it now mounts `new`, which has none.
 pub fn replaced_by<'v>(
     spec: &ServiceSpec,
     (new, user): (&Volume, &VolumeUser),
-    mut volumes: impl Iterator<Item = &'v Volume>,
+    volumes: impl Iterator<Item = &'v Volume>,
 ) -> Option<&'v Volume> {
     let is_mounted = |source: &String| {
         let mut mounts = spec.task.container.mounts.iter().filter_map(as_volume);
@@ -94,6 +94,11 @@ pub fn replaced_by<'v>(
     if new.data != VolumeData::Expected || user.policy == VolumePolicy::Cache {
         return None;
     }
-    volumes
-        .find(|it| it.data == VolumeData::Present && it.user(&user.service).is_some_and(was_there))
+    let with_data = volumes.filter(|volume| volume.data == VolumeData::Present);
+    let earlier = with_data.filter_map(|volume| {
+        let old = volume.user(&user.service).filter(|old| was_there(old))?;
+        Some((old.is_deployed, volume.meta.created_at, volume))
+    });
+    let last = earlier.max_by_key(|(is_deployed, created_at, _)| (*is_deployed, *created_at));
+    last.map(|(_, _, volume)| volume)
 }

@@ -138,6 +138,10 @@ pub(crate) const SERVICE: Shape = shape!("ID CreatedAt UpdatedAt",
     ),
     "SleepStatus": shape!("State Since WokenAt view:WokenBy"),
     "UpdateStatus": shape!("State StartedAt CompletedAt view:Message"),
+    "Trial": shape!("State Since Release"),
+    "view:Releases": shape!("Number Time Author Outcome Restores",
+        "Changes": shape!("Service Summary Details"),
+    ),
     "Decisions": shape!("Time Controller Action Outcome TaskID view:Message"),
 );
 
@@ -170,7 +174,7 @@ const TASK_SPEC: Shape = shape!("ForceUpdate Runtime",
 );
 
 pub(crate) const TASK: Shape = shape!(
-    "ID CreatedAt UpdatedAt Name ServiceID Slot NodeID DesiredState",
+    "ID CreatedAt UpdatedAt Name ServiceID Slot NodeID DesiredState Canary",
     "Version": VERSION,
     "JobIteration": VERSION,
     "Labels": MAP,

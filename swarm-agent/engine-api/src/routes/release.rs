@@ -6,6 +6,7 @@ use swarm_api::{HttpError, json::changed_members, swarm::service_spec::ServiceSp
 use swarm_model::{
     error::{Code, ControlError},
     id::ServiceId,
+    labels::update::{self, ReleaseCommand},
     types::{self, FileKind, FileSpec, Service, StoredFile, Version},
 };
 
@@ -65,6 +66,33 @@ pub(super) fn permitted(
         };
         HttpError::new(403, text)
     })
+}
+
+/// Refuses the return to a release that differs in more than the caller may change.
+pub(super) async fn check_restore(
+    api: &Api,
+    caller: &Caller,
+    current: &Service,
+    wanted: &types::ServiceSpec,
+) -> Result<(), ApiError> {
+    let command = update::command(&wanted.annotations.labels);
+    if let Ok(Some(ReleaseCommand::Restore(number))) = command
+        && caller.role != Role::Admin
+    {
+        let restored = api.control.restored_spec(&current.id, number).await?;
+        permitted(caller, &current.spec, restored)?;
+    }
+    Ok(())
+}
+
+/// Refuses a stack that has none of the caller's services.
+pub(super) async fn check_stack(api: &Api, caller: &Caller, stack: &str) -> Result<(), ApiError> {
+    let is_member = |service: &Service| service.spec.annotations.stack() == stack;
+    if caller.role == Role::Admin || stack_services(api, caller).await?.iter().any(is_member) {
+        return Ok(());
+    }
+    let text = format!("user {} has no service in the stack {stack}", caller.name);
+    Err(HttpError::new(403, text).into())
 }
 
 /// The members that differ, by their names in the API.

@@ -43,10 +43,11 @@ const DISCOVER: [&str; 17] = [
 ];
 
 /// What each further role adds.
-const VIEW: [&str; 13] = [
+const VIEW: [&str; 14] = [
     "GET /swarm.v1/bans",
     "GET /swarm.v1/containers",
     "GET /swarm.v1/problems",
+    "GET /swarm.v1/releases",
     "GET /swarm.v1/stats",
     "GET /swarm.v1/status",
     "GET /swarm.v1/volumes",
@@ -58,7 +59,7 @@ const VIEW: [&str; 13] = [
     "GET /traffic/services",
     "GET /traffic/test",
 ];
-const RELEASE: [&str; 13] = [
+const RELEASE: [&str; 16] = [
     "GET /configs",
     "GET /configs/{id}",
     "GET /distribution/{*rest}",
@@ -71,6 +72,9 @@ const RELEASE: [&str; 13] = [
     "POST /secrets/{id}/update",
     "POST /services/{id}/update",
     "POST /swarm.v1/plan",
+    "POST /swarm.v1/plan/apply",
+    "POST /swarm.v1/releases/close",
+    "POST /swarm.v1/releases/open",
     "POST /swarm.v1/services/{id}/check",
 ];
 

@@ -15,6 +15,7 @@ use swarm_api::{
             plan::{Plan, PlanRefusal, PlanStep},
             problem::{ManagerSummary, Problem, Problems, Status, StatusCounts},
             rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
+            release::{Release, ReleaseChange, ReleaseMark, RollbackRequest},
             stack::{StackReply, StackUpload},
             stats::{NodeUsage, ServiceUsage, TaskUsage},
             user::{UserCreated, UserInfo, UserRenewal, UserRequest, UserUpdate},
@@ -105,6 +106,7 @@ fn every_schema_has_the_members_of_its_type() {
         ManagerSummary Status StatusCounts
         FileContent FileRotation RotatedService
         Plan PlanRefusal PlanStep StackReply StackUpload
+        Release ReleaseChange ReleaseMark RollbackRequest
         PlannedMove RebalancePlan RebalanceRequest StayingService
         PageLink PageLinkRequest PageLogin PageSession StandaloneContainer
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference

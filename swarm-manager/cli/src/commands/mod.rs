@@ -8,6 +8,7 @@ mod common;
 pub(crate) mod completion;
 mod container;
 mod context;
+mod history;
 mod image;
 mod import;
 mod inspect;

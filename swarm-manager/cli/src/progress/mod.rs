@@ -8,8 +8,9 @@ mod modes;
 pub(crate) mod rotation;
 mod screen;
 pub(crate) mod stall;
+mod trial;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, mem};
 
 use swarm_api::{
     json::parse_rfc3339,
@@ -122,9 +123,12 @@ impl ProgressError {
 }
 
 /// Whether the managers have given up the service's last update.
-pub(crate) fn has_failed(service: &Service) -> bool {
+pub(crate) fn has_failed(service: &Service, goal: Goal) -> bool {
     let mut states = service.update_status.iter().map(|it| it.state.as_str());
-    states.any(|state| matches!(state, "paused" | "rollback_paused" | "rollback_completed"))
+    states.any(|state| {
+        matches!(state, "paused" | "rollback_paused")
+            || (state == "rollback_completed" && goal == Goal::Update)
+    })
 }
 
 /// The change that a command has asked for.
@@ -151,6 +155,8 @@ pub(crate) struct Reducer {
     converged_at: Option<i64>,
     /// The tasks of removed slots that had not ended at the last poll.
     stopping: usize,
+    /// The state of the service's canaries at the last poll, if it has some.
+    canaries: Option<trial::Canaries>,
     rollback: bool,
     closing: Option<Line>,
     /// What the rollout waited for at the last poll.
@@ -171,6 +177,7 @@ impl Reducer {
             converged: false,
             converged_at: None,
             stopping: 0,
+            canaries: None,
             rollback: false,
             closing: None,
             awaited: None,
@@ -209,7 +216,20 @@ impl Reducer {
             return Ok(Verdict::Done);
         }
         self.on_start_order(service, lines)?;
+        if trial::is_awaited(service) {
+            return Ok(Verdict::Done);
+        }
+
+        let canaries = trial::Canaries::of(service);
+        if mem::replace(&mut self.canaries, canaries) != canaries {
+            self.converged = false;
+            self.converged_at = None;
+        }
         let stable = self.converged_at.is_some_and(|at| now - at >= self.monitor);
+        if stable && canaries.is_some() {
+            lines.push(trial::line(service));
+            return Ok(Verdict::Done);
+        }
         if self.converged && stable && self.stopping == 0 {
             lines.push(Line::new(
                 "verify",
@@ -316,7 +336,10 @@ impl Reducer {
             rollback: self.rollback,
         };
         let mode = self.mode.as_mut().ok_or(ProgressError::Mode)?;
-        self.converged = mode.update(&view, lines)?;
+        self.converged = match self.canaries {
+            Some(canaries) => canaries.update(lines),
+            None => mode.update(&view, lines)?,
+        };
         if !self.converged {
             if self.converged_at.take().is_some() {
                 lines.push(Line::new("verify", "Detected task failure"));

@@ -8,10 +8,13 @@ mod backups;
 mod ban;
 mod bootstrap;
 mod cluster;
+mod deployment;
+pub(crate) mod differences;
 mod file_versions;
 mod network;
 mod node;
 mod rebalance;
+mod releases;
 mod service;
 mod user;
 mod validate;
@@ -27,6 +30,7 @@ pub use ban::change_bans;
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, update_cluster};
 pub use data_path_port::change_data_path_port;
+pub use deployment::{Deployer, DeploymentStep, check_token, plan_token, stack_of};
 pub use file_versions::{deploy_file, rotate_file};
 pub use network::{create_network, remove_network};
 pub use node::quorum::check_quorum_without;
@@ -36,6 +40,10 @@ pub use node::raft_members::{
 pub use node::restore::restore;
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
 pub use rebalance::{preview_rebalance, request_rebalance};
+pub use releases::{
+    Rollback, close_release, open_release, record_releases, restored_spec, service_history,
+    stack_history, stack_rollback,
+};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service, wake_service};
 pub use status::ejections::Ejections;

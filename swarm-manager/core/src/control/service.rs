@@ -9,19 +9,25 @@ use swarm_model::{
     error::{Code, ControlError, Reason},
     feature_level,
     id::{Random, ServiceId},
-    labels::{self, policy, sleep, traffic},
+    labels::{
+        self, policy, sleep, traffic,
+        update::{self, ReleaseCommand},
+    },
     requests::check_service_etc_files,
     store::{Object, ObjectId, Store, Transaction, check_references, overlap},
     time::Timestamp,
-    types::{FeatureLevel, JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, Version},
+    types::{
+        JobStatus, Meta, Network, RELEASES_LEVEL, Service, ServiceMode, ServiceSpec, TrialState,
+        Version,
+    },
 };
 
 use super::{
-    check_version,
-    validate::{self, ports, sizes},
+    check_version, releases,
+    validate::{self, invalid, ports, sizes},
     volume::check_volume_policy,
 };
-use crate::orchestrator::{self, changes, cron, start_order};
+use crate::orchestrator::{self, canary, changes, cron, start_order};
 
 /// Creates a service.
 pub fn create_service(
@@ -31,6 +37,12 @@ pub fn create_service(
     rng: &mut dyn Random,
 ) -> Result<(ServiceId, Transaction), ControlError> {
     sizes::service(&spec, None)?;
+    if let Some(command) = update::command(&spec.annotations.labels).map_err(invalid)? {
+        let label = command.label();
+        return Err(invalid(format!(
+            "label {label} applies only to the update of a service"
+        )));
+    }
     validate::service_spec(&spec, None)?;
     check_service_etc_files(&spec, None)?;
     let name = &spec.annotations.name;
@@ -77,6 +89,11 @@ pub fn update_service(
 ) -> Result<Transaction, ControlError> {
     let current = find(store, id)?;
     check_version(version, current.meta)?;
+    let command = update::command(&spec.annotations.labels);
+    if !rollback && let Some(command) = command.map_err(invalid)? {
+        return obey(store, current, spec, command, now);
+    }
+
     let wanted = if rollback { previous(current)? } else { &spec };
     sizes::service(wanted, Some(&current.spec))?;
     if !rollback {
@@ -91,7 +108,87 @@ pub fn update_service(
     let service = rolled_back
         .flatten()
         .unwrap_or_else(|| changes::update(store, current, spec, author, now));
-    Ok(Transaction::new(now).put(Object::Service(Box::new(service)), current.meta.version))
+    if let Some(old) = service.open_trial().and_then(|_| service.spec_in_force()) {
+        canary::check_trial(old, &service.spec).map_err(invalid)?;
+    }
+    Ok(put(current, service, now))
+}
+
+/// Carries out the command in a label. `spec` must have no other change.
+fn obey(
+    store: &Store,
+    current: &Service,
+    mut spec: ServiceSpec,
+    command: ReleaseCommand,
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    let label = command.label();
+    check_level(store, &spec)?;
+    spec.annotations.labels.remove(label);
+    if !changes::is_same(&current.spec, &spec) {
+        return Err(invalid(format!(
+            "label {label} may not be combined with other changes"
+        )));
+    }
+
+    match command {
+        ReleaseCommand::Promote(release) => promote(current, release, now),
+        ReleaseCommand::Restore(release) => {
+            let spec = releases::restored_spec(store, current, release, now)?;
+            restore_service(store, &current.id, current.meta.version, spec, release, now)
+        }
+    }
+}
+
+fn promote(current: &Service, release: u64, now: Timestamp) -> Result<Transaction, ControlError> {
+    let name = &current.spec.annotations.name;
+    let refusal = match current.open_trial() {
+        None => format!("service {name} has no canaries to promote"),
+        Some(trial) if trial.release != release => format!(
+            "the canaries of service {name} are of release {}, not {release}",
+            trial.release
+        ),
+        Some(trial) if trial.state == TrialState::Failed => {
+            format!(
+                "a canary of service {name} has failed: roll the service back, or update it again"
+            )
+        }
+        Some(trial) if !matches!(trial.state, TrialState::Running | TrialState::Promoted) => {
+            format!("not all canaries of service {name} run yet")
+        }
+        Some(_) => {
+            let mut service = current.clone();
+            canary::promote(&mut service, "on request", now);
+            return Ok(put(current, service, now));
+        }
+    };
+    Err(ControlError::new(Code::FailedPrecondition, refusal))
+}
+
+/// Returns a service that the caller saw at `version` to `spec`, which it had in a release.
+pub(super) fn restore_service(
+    store: &Store,
+    id: &ServiceId,
+    version: Version,
+    spec: ServiceSpec,
+    release: u64,
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    let current = find(store, id)?;
+    check_version(version, current.meta)?;
+    sizes::service(&spec, Some(&current.spec))?;
+    check_update(&current.spec, &spec)?;
+    check_some_node_allows(store, &current.spec, &spec)?;
+    check_needs(store, &spec, Some(id))?;
+    Ok(put(
+        current,
+        changes::restore(store, current, spec, release, now),
+        now,
+    ))
+}
+
+fn put(current: &Service, next: Service, now: Timestamp) -> Transaction {
+    Transaction::new(now).put(Object::Service(Box::new(next)), current.meta.version)
 }
 
 /// Removes a service at once, as Docker does. The leader then stops the tasks, because they have no
@@ -112,7 +209,7 @@ pub fn wake_service(current: &Service, now: Timestamp) -> Transaction {
     if service == *current {
         return Transaction::new(now);
     }
-    Transaction::new(now).put(Object::Service(Box::new(service)), current.meta.version)
+    put(current, service, now)
 }
 
 fn find<'a>(store: &'a Store, id: &ServiceId) -> Result<&'a Service, ControlError> {
@@ -194,13 +291,18 @@ fn check_needs(
 
 /// Refuses the labels that a manager of 0.6.0 would not act on.
 fn check_level(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    const LEVEL: FeatureLevel = FeatureLevel(7);
-
-    let mut names = [traffic::STOP_DELAY].into_iter();
+    let names = [
+        traffic::STOP_DELAY,
+        update::CANARY,
+        update::PROMOTE,
+        update::RESTORE,
+    ];
+    let mut names = names.into_iter();
     match names.find(|name| spec.annotations.labels.contains_key(*name)) {
-        Some(name) if feature_level::of(store) < LEVEL => {
-            Err(feature_level::not_yet(&format!("the label {name}"), LEVEL))
-        }
+        Some(name) if feature_level::of(store) < RELEASES_LEVEL => Err(feature_level::not_yet(
+            &format!("the label {name}"),
+            RELEASES_LEVEL,
+        )),
         Some(_) | None => Ok(()),
     }
 }

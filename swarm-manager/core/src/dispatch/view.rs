@@ -244,7 +244,9 @@ pub(super) fn endpoint(
         | ObjectId::File(..)
         | ObjectId::Volume(_)
         | ObjectId::Bans(_)
-        | ObjectId::User(_) => None,
+        | ObjectId::User(_)
+        | ObjectId::Release(_)
+        | ObjectId::Revision(_) => None,
     }
 }
 

@@ -7,10 +7,8 @@
 //! | `plan` | the requests of a deployment |
 //! | `outcome` | what has become of a service's tasks |
 //! | `data` | the warnings about volumes that need no rollout |
-//! | `changes` | the differences of two specifications |
 //! | `world` | the copy, its leader and its agents |
 
-mod changes;
 mod data;
 mod outcome;
 mod plan;
@@ -19,7 +17,7 @@ mod preview;
 mod tests;
 mod world;
 
-pub use plan::{Manager, plan_deployment};
+pub use plan::{Manager, plan_deployment, plan_rollback};
 pub use preview::preview_service;
 
 /// Tasks that one dry run places at most. A user could ask for billions.

@@ -19,8 +19,10 @@ use swarm_model::{
     volumes::task_warnings,
 };
 
-use super::{changes, preview::hostname, world::World};
+use super::{preview::hostname, world::World};
+use crate::control::differences;
 use crate::orchestrator::{
+    canary::{canaries_of, wanted_canaries},
     changes::{comparable, is_same},
     start_order,
 };
@@ -41,7 +43,7 @@ fn is_live(task: &Task) -> bool {
 }
 
 fn serves(task: &Task) -> bool {
-    task.is_wanted() && !task.draining && task.status.state == TaskState::Running
+    task.is_wanted() && !task.draining && !task.is_canary && task.status.state == TaskState::Running
 }
 
 /// The course of a rollout.
@@ -87,7 +89,10 @@ fn tasks(count: u64) -> String {
 
 fn live_slots<'s>(store: &'s Store, id: &ServiceId) -> BTreeMap<Slot, Vec<&'s Task>> {
     let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    for task in store.tasks_of_service(id).filter(|it| is_live(it)) {
+    for task in store
+        .tasks_of_service(id)
+        .filter(|it| is_live(it) && !it.is_canary)
+    {
         slots.entry(slot(task)).or_default().push(task);
     }
     slots
@@ -126,7 +131,7 @@ pub(super) fn of_service(
             Some(old) if is_same(&old.spec, &new.spec) => PlanAction::Keep,
             Some(_) => PlanAction::Update,
         },
-        details: changes::between(old, new, [before, &world.store]),
+        details: differences::between(old, new, [before, &world.store]),
         ..PlanStep::default()
     };
     if new.spec.mode.is_job() {
@@ -148,10 +153,28 @@ pub(super) fn of_service(
     step.warnings = warnings;
     let after = (new.start_hold).and_then(|_| new.spec.annotations.labels.get(start::AFTER));
     (step.details).extend(after.map(|it| format!("starts after: {it}")));
+    step.details.extend(trial(new));
     if !is_cut_short && !needs_plugin(new, &world.store) {
         add_placement(before, new, &world.store, &mut step);
     }
     step
+}
+
+/// The detail about the canaries that precede the rollout.
+fn trial(service: &Service) -> Option<String> {
+    service.open_trial()?;
+    let canaries = match wanted_canaries(service) {
+        1 => "1 canary".to_owned(),
+        count => format!("{count} canaries"),
+    };
+    let end = match canaries_of(&service.spec)?.promote_after {
+        Some(time) => {
+            let time = duration::format(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
+            format!("for {time}")
+        }
+        None => "until `service promote`".to_owned(),
+    };
+    Some(format!("trial: {canaries} beside the old tasks, {end}"))
 }
 
 fn count_run(old: Option<&Service>, new: &Service, after: &Store, step: &mut PlanStep) {

@@ -1,24 +1,26 @@
 //! The plan of a deployment. Its requests are made with the functions of [`control`], in the order of
 //! `stack deploy`.
 
-use alloc::{borrow::ToOwned as _, string::String, vec::Vec};
+use alloc::{borrow::ToOwned as _, format, string::String, vec::Vec};
 
 use swarm_model::{
     error::{ControlError, Reason},
     id::{Random, ServiceId},
+    labels::restrictions,
     requests::{
         DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, Omission,
-        PlanAction, PlanKind, PlanRefusal, PlanStep, RefusedField, find_service, foreign_file,
+        PlanAction, PlanKind, PlanRefusal, PlanStep, RefusedField, find_service,
     },
-    store::{Change, Draft, Object, Store, Transaction},
+    store::{Draft, Store, Transaction},
     time::Timestamp,
-    types::{FileKind, STACK_LABEL, Service, ServiceSpec},
+    types::Service,
 };
 
 use super::{MAX_TASKS, data, outcome, world::World};
 use crate::{
     allocator::{allocate_network, allocate_service},
-    control,
+    control::{self, Deployer, DeploymentStep, Rollback},
+    orchestrator::canary,
 };
 
 /// What a plan needs of the manager that computes it.
@@ -45,6 +47,51 @@ pub fn plan_deployment(
 ) -> DeploymentPlan {
     let world = World::new(store, manager.now, rng, manager.is_late);
     plan_in(world, store, deployment, manager)
+}
+
+/// What a rollback would do to `store`, with the services that it leaves as they are.
+pub fn plan_rollback(
+    store: &Store,
+    rollback: &Rollback,
+    manager: Manager<'_>,
+    rng: &mut dyn Random,
+) -> DeploymentPlan {
+    let deployment = &rollback.deployment;
+    let mut plan = plan_deployment(store, deployment, manager, rng);
+    plan.restores = deployment.restores;
+    if plan.refusal.is_some() {
+        return plan;
+    }
+
+    for step in plan.steps.iter_mut().filter(|step| step.new_content) {
+        step.summary = "earlier content".into();
+        if step.kind == PlanKind::Secret {
+            let text = "a database or another system may know only the present value";
+            step.warnings.push(text.into());
+        }
+    }
+    for DeployedService { spec, .. } in &deployment.services {
+        let restored = &spec.annotations;
+        let Some(present) = store.service_by_name(&restored.name) else {
+            continue;
+        };
+        for label in restrictions::lost(&present.spec.annotations.labels, &restored.labels) {
+            add_warning(
+                &mut plan,
+                &restored.name,
+                format!("loses the label {label}"),
+            );
+        }
+    }
+    plan.steps.extend(rollback.kept.iter().cloned());
+    plan
+}
+
+fn add_warning(plan: &mut DeploymentPlan, service: &str, warning: String) {
+    let mut steps = plan.steps.iter_mut();
+    if let Some(step) = steps.find(|step| step.kind == PlanKind::Service && step.name == service) {
+        step.warnings.push(warning);
+    }
 }
 
 /// Plans `deployment` in `world`, which is a copy of `before`.
@@ -133,11 +180,18 @@ impl<'a> Planner<'a> {
 
             let stored = self.world.store.service(&id).cloned();
             requested.extend(stored.map(|service| RequestedService { service, warnings }));
-            self.allocate(|draft| drop(allocate_service(draft, &id)));
+            self.allocate(|draft| {
+                skip_trial(draft, &id);
+                drop(allocate_service(draft, &id));
+            });
         }
 
         if !self.deployment.checks_only {
             self.add_rollouts(before, requested, &mut plan);
+            for (service, warning) in data::unmounted(before, &self.world.store) {
+                add_warning(&mut plan, service, warning);
+            }
+            plan.token = control::plan_token(before, self.deployment);
         }
         Ok(plan)
     }
@@ -243,11 +297,6 @@ impl<'a> Planner<'a> {
         data::warnings(store, spec, self.stopped_by.is_none())
     }
 
-    fn write(&mut self, transaction: Transaction) -> Result<(), ControlError> {
-        (self.manager.check_write)(&self.world.store, &transaction)?;
-        Ok(self.world.apply(transaction)?)
-    }
-
     /// The leader acts between two requests. The next one's checks depend on its allocations alone.
     fn allocate(&mut self, allocate: impl FnOnce(&mut Draft<'_>)) {
         let mut draft = Draft::new(&self.world.store, self.world.now);
@@ -262,93 +311,65 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn remove(&mut self, name: &str) -> Result<ServiceId, ControlError> {
-        let id = find_service(&self.world.store, name)?.id.clone();
-        self.write(control::remove_service(
-            &self.world.store,
-            &id,
-            self.world.now,
-        )?)?;
-        Ok(id)
-    }
-
-    fn network(&mut self, NewNetwork { id, spec }: &NewNetwork) -> Result<(), ControlError> {
+    /// Makes one request.
+    fn request(&mut self, step: DeploymentStep<'_>) -> Result<(), ControlError> {
         let World {
             store, now, rng, ..
         } = &mut self.world;
-        let (_, mut created) = control::create_network(store, spec.clone(), *now, *rng)?;
-        for change in &mut created.changes {
-            if let Change::Put {
-                object: Object::Network(network),
-                ..
-            } = change
-            {
-                network.id.clone_from(id);
-            }
-        }
-        self.write(created)?;
-        self.allocate(|draft| drop(allocate_network(draft, id)));
+        let deployer = Deployer {
+            deployment: self.deployment,
+            planned: store,
+            author: self.manager.author,
+        };
+        let transaction = deployer.decide(store, step, *now, *rng)?;
+
+        (self.manager.check_write)(&self.world.store, &transaction)?;
+        Ok(self.world.apply(transaction)?)
+    }
+
+    fn remove(&mut self, name: &str) -> Result<ServiceId, ControlError> {
+        let id = find_service(&self.world.store, name)?.id.clone();
+        self.request(DeploymentStep::Remove(name))?;
+        Ok(id)
+    }
+
+    fn network(&mut self, network: &NewNetwork) -> Result<(), ControlError> {
+        self.request(DeploymentStep::Network(network))?;
+        self.allocate(|draft| drop(allocate_network(draft, &network.id)));
         Ok(())
     }
 
     fn file(&mut self, file: &DeployedFile) -> Result<PlanStep, ControlError> {
-        let World {
-            store, now, rng, ..
-        } = &mut self.world;
-        let (kind, spec, wanted) = (file.kind, &file.spec, &file.spec.annotations);
-        let mut step = step(kind.into(), &wanted.name, PlanAction::Create);
-        let Some(known) = store.file_by_name(kind, &wanted.name) else {
-            let (_, created) = control::create_file(store, kind, spec.clone(), *now, *rng)?;
-            return self.write(created).map(|()| step);
-        };
-        let labels = &known.spec.annotations.labels;
-        step.new_content = !spec.has_content_of(&known.spec);
-        if step.new_content && labels.get(STACK_LABEL) != wanted.labels.get(STACK_LABEL) {
-            return Err(foreign_file(kind, &wanted.name));
+        let wanted = &file.spec.annotations;
+        let mut step = step(file.kind.into(), &wanted.name, PlanAction::Create);
+        if let Some(known) = self.world.store.file_by_name(file.kind, &wanted.name) {
+            step.new_content = !file.spec.has_content_of(&known.spec);
+            let has_labels = known.spec.annotations.labels == wanted.labels;
+            (step.action, step.summary) = match (step.new_content, has_labels) {
+                (true, _) => (PlanAction::Update, "new content".into()),
+                (false, false) => (PlanAction::Update, "new labels".into()),
+                (false, true) => (PlanAction::Keep, String::new()),
+            };
         }
-        (step.action, step.summary) = match (step.new_content, *labels == wanted.labels) {
-            (true, _) => (PlanAction::Update, "new content".into()),
-            (false, false) => (PlanAction::Update, "new labels".into()),
-            (false, true) => (PlanAction::Keep, String::new()),
-        };
-        let (id, version) = (&known.id, known.meta.version);
-        let (_, updated) = control::deploy_file(store, kind, id, version, spec, *now, *rng)?;
-        self.write(updated).map(|()| step)
+        self.request(DeploymentStep::File(file)).map(|()| step)
     }
 
     fn service(&mut self, service: &DeployedService) -> Result<ServiceId, ControlError> {
-        let spec = self.with_files(service.spec.clone());
-        let World {
-            store, now, rng, ..
-        } = &mut self.world;
-        let (id, transaction) = match store.service_by_name(&spec.annotations.name) {
-            None => control::create_service(store, spec, *now, *rng)?,
-            Some(known) => {
-                let (id, version, author) = (&known.id, known.meta.version, self.manager.author);
-                let rollback = service.rollback;
-                let updated =
-                    control::update_service(store, id, version, spec, rollback, author, *now);
-                (id.clone(), updated?)
-            }
-        };
-        self.write(transaction)?;
+        self.request(DeploymentStep::Service(service))?;
+        let stored = find_service(&self.world.store, &service.spec.annotations.name)?;
+        let id = stored.id.clone();
         self.world.follow(&id);
         Ok(id)
     }
+}
 
-    /// Gives a service the versions that the deployment's secrets and configs have now.
-    fn with_files(&self, mut spec: ServiceSpec) -> ServiceSpec {
-        for DeployedFile { kind, spec: file } in &self.deployment.files {
-            let (name, container) = (&file.annotations.name, &mut spec.task.container);
-            let references = match kind {
-                FileKind::Secret => &mut container.secrets,
-                FileKind::Config => &mut container.configs,
-            };
-            for reference in references.iter_mut().filter(|it| it.name == *name) {
-                let stored = self.world.store.file_by_name(*kind, name);
-                reference.file = stored.map_or_default(|it| it.id.clone());
-            }
-        }
-        spec
+/// Ends a service's trial, so that the plan follows its rollout.
+fn skip_trial(draft: &mut Draft<'_>, id: &ServiceId) {
+    let tried = draft
+        .service(id)
+        .filter(|service| service.open_trial().is_some());
+    if let Some(mut service) = tried.cloned() {
+        canary::end(&mut service, draft.now());
+        draft.put_service(service);
     }
 }

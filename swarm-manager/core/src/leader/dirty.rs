@@ -58,7 +58,10 @@ impl Leader {
             }
             ObjectId::File(..) => self.retired.is_dirty = true,
             // No controller reads them.
-            ObjectId::Bans(_) | ObjectId::User(_) => {}
+            ObjectId::Bans(_)
+            | ObjectId::User(_)
+            | ObjectId::Release(_)
+            | ObjectId::Revision(_) => {}
             ObjectId::Service(id) => {
                 self.tracker.remove(id);
                 self.dirty.addresses = true;
@@ -108,6 +111,11 @@ impl Leader {
         // A service that falls asleep awaits the reports of the nodes that are up.
         let sleepers = self.sleepers.services().cloned();
         self.dirty.services.extend(sleepers);
+        // Any node may have ejected a canary.
+        let has_trial =
+            |id: &&ServiceId| store.service(id).is_some_and(|held| held.trial.is_some());
+        let trials = self.held.keys().filter(has_trial);
+        self.dirty.services.extend(trials.cloned());
         for task in store.tasks_of_node(id) {
             self.dirty.services.insert(task.service.clone());
             if let Some(tracker) = self.tracker.get_mut(&task.service) {

@@ -80,7 +80,7 @@ impl RetiredFiles {
         }
     }
 
-    /// Those whose time is over, and that no spec, previous spec or unfinished task refers to.
+    /// Those whose time is over, and that no spec, earlier spec or unfinished task refers to.
     fn unused(&self, store: &Store, uptime: Duration) -> BTreeMap<(FileKind, FileId), Version> {
         let mut unused = BTreeMap::new();
         for (key, (version, since)) in &self.seen {
@@ -94,6 +94,8 @@ impl RetiredFiles {
                 .chain(&it.waiting_specs)
                 .chain([&it.spec])
         });
+        let revisions = store.restorable_revisions();
+        let specs = specs.chain(revisions.filter_map(|revision| revision.before.as_ref()));
         let tasks = store.tasks().filter(|it| !it.status.state.is_terminal());
         for user in specs.map(|it| &it.task).chain(tasks.map(|it| &it.spec)) {
             if unused.is_empty() {

@@ -161,6 +161,7 @@ fn make_task(
         volume_warning: alloc::string::String::new(),
         rebalanced: false,
         excused: false,
+        is_canary: false,
         inherited_volumes: swarm_model::volumes::inherited_mounts(service, &spec.container, slot),
     }
 }
@@ -203,6 +204,26 @@ pub(super) fn make_replacement(
     let new = NewTask::at_once(SlotKey::Number(slot));
     Task {
         rebalanced: true,
+        ..make_task(draft, service, new, &past, rng)
+    }
+}
+
+/// The task with which a trial begins the update of a slot.
+pub(super) fn make_canary(
+    draft: &Draft<'_>,
+    service: &Service,
+    slot: u64,
+    rng: &mut dyn Random,
+) -> Task {
+    let past = Inherited {
+        serves: has_served(draft, service),
+        pinned_nodes: BTreeMap::new(),
+    };
+    let new = NewTask::at_once(SlotKey::Number(slot));
+    Task {
+        is_canary: true,
+        // The anonymous volumes of the slot stay with the task that writes to them.
+        inherited_volumes: Vec::new(),
         ..make_task(draft, service, new, &past, rng)
     }
 }
@@ -272,7 +293,12 @@ fn write_status(draft: &mut Draft<'_>, id: &ServiceId, status: UpdateStatus) {
 }
 
 /// The decision keeps the cause, which the end of the rollback replaces in the update's status.
-fn roll_back(draft: &mut Draft<'_>, id: &ServiceId, cause: alloc::string::String, failed: &TaskId) {
+pub(super) fn roll_back(
+    draft: &mut Draft<'_>,
+    id: &ServiceId,
+    cause: alloc::string::String,
+    failed: &TaskId,
+) {
     let (store, now) = (draft.base(), draft.now());
     let error = draft.task(failed).map(|it| it.status.err.clone());
     let decision = Decision::done(Controller::Update, "rollback", cause.as_str());

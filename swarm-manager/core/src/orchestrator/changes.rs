@@ -21,10 +21,13 @@ use swarm_model::{
     rollout::is_task_dirty,
     store::Store,
     time::Timestamp,
-    types::{JobStatus, Service, ServiceSpec, TaskState, UpdateState, UpdateStatus, Version},
+    types::{
+        JobStatus, ReleaseOutcome, Service, ServiceSpec, TaskState, UpdateState, UpdateStatus,
+        Version,
+    },
 };
 
-use super::{cron, sleep, start_order, update, version_notes::note_versions};
+use super::{canary, cron, sleep, start_order, update, version_notes::note_versions};
 
 /// How many waiting specifications a service keeps besides its own. They must fit into a Raft entry.
 const MAX_WAITING: usize = 6;
@@ -72,6 +75,7 @@ pub(crate) fn update(
     if is_forced && before.spec_in_force().is_some() {
         let counter = service.spec.task.force_update;
         start_order::repair(&mut service, |spec| spec.task.force_update = counter);
+        canary::retry(&mut service, now);
     } else {
         start_order::on_update(before, &mut service, is_forced, now);
     }
@@ -118,26 +122,61 @@ pub(crate) fn roll_back(
     }
 
     let mut service = with_spec(store, before, spec, true, now);
-    (service.author, service.has_untried_change) = (String::new(), false);
+    if cause.is_some() {
+        service
+            .release_outcome
+            .get_or_insert(ReleaseOutcome::RolledBack);
+    }
     if service.waiting_specs.pop().is_some() {
         // The earlier author's change goes on waiting.
+        service.author = String::new();
         service.has_untried_change = !service.waiting_specs.is_empty();
         start_order::on_update(before, &mut service, false, now);
         sleep::on_update(before, &mut service, now);
         return Some(service);
     }
-    let has_way_back = cause.is_none() && before.start_hold.is_none();
+
+    let has_way_back = cause.is_none();
+    let message = cause.unwrap_or_else(|| "manually requested rollback".into());
+    begin_rollback(before, &mut service, has_way_back, message, now);
+    Some(service)
+}
+
+/// The service after its return to `spec`, which it had in a release. Nothing waits or is tried.
+pub(crate) fn restore(
+    store: &Store,
+    before: &Service,
+    spec: ServiceSpec,
+    release: u64,
+    now: Timestamp,
+) -> Service {
+    let mut service = with_spec(store, before, spec, true, now);
+    service.waiting_specs.clear();
+    let message = format!("rolling back to release {release}");
+    begin_rollback(before, &mut service, true, message, now);
+    service
+}
+
+fn begin_rollback(
+    before: &Service,
+    service: &mut Service,
+    has_way_back: bool,
+    message: String,
+    now: Timestamp,
+) {
+    service.author = String::new();
+    service.has_untried_change = false;
+    let has_way_back = has_way_back && before.start_hold.is_none();
     service.previous_spec = has_way_back.then(|| before.spec.clone());
     // A job is not updated task by task: it runs again.
-    service.update_status = (!service.spec.mode.is_job()).then(|| UpdateStatus {
+    service.update_status = (!service.spec.mode.is_job()).then_some(UpdateStatus {
         state: UpdateState::RollbackStarted,
         started_at: now,
         completed_at: None,
-        message: cause.unwrap_or_else(|| "manually requested rollback".into()),
+        message,
     });
-    start_order::cancel(&mut service, now);
-    sleep::on_update(before, &mut service, now);
-    Some(service)
+    start_order::cancel(service, now);
+    sleep::on_update(before, service, now);
 }
 
 /// The service after `exchange` has put new content into its specifications. Unlike an update, this

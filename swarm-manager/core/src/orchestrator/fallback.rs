@@ -73,7 +73,7 @@ pub(super) fn has_reached(context: Context<'_>, slot: Option<&Slot<'_>>) -> bool
 }
 
 fn serves(service: &Service, task: &Task) -> bool {
-    task.is_wanted() && task.status.state == TaskState::Running && !service.is_on_trial(&task.id)
+    task.is_wanted() && task.status.state == TaskState::Running && !service.is_on_trial(task)
 }
 
 /// Whether no task of the current specification has outlasted the monitor, and a failure would stop

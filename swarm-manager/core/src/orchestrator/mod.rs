@@ -4,18 +4,20 @@
 //! has the rules of each service mode, `restart` and `update` replace tasks, `fallback` keeps a failed
 //! release from spreading, `handover` orders the steps of a stop-first update, `barrier` drains tasks
 //! before they stop, and `apply` writes the resulting
-//! plan. `changes` has what an update and a rollback do to the service itself, and
-//! `rebalance` works across services.
+//! plan. `changes` has what an update and a rollback do to the service itself, `canary` tries
+//! an update first, `outcome` says how it has ended, and `rebalance` works across services.
 //!
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A
 //! slot holds one task after another, because a restart or an update makes a new task beside the
 //! old one.
 
+pub(crate) mod canary;
 pub(crate) mod changes;
 pub(crate) mod cron;
 mod failed_job;
 mod fallback;
 mod orphans;
+pub(crate) mod outcome;
 mod reaper;
 pub(crate) mod rebalance;
 mod restart;
@@ -40,6 +42,7 @@ use swarm_model::{
 use crate::{dispatch::HeartbeatTimes, scheduler::Placements};
 use barrier::Barrier;
 pub(crate) use barrier::programmed::{Programmed, Wait};
+pub use canary::{TrialClock, TrialVerdict};
 use dirty_slots::SlotSubset;
 pub(crate) use dirty_slots::SlotTracker;
 use fallback::Template;
@@ -200,9 +203,13 @@ pub(crate) fn reconcile_service(
     rng: &mut dyn Random,
 ) -> Reconciled {
     let mut barrier = Barrier::new(programmed);
-    if start_order::advance(draft, id, &mut barrier) {
+    let has_trial = draft
+        .service(id)
+        .is_some_and(|service| service.trial.is_some());
+    if start_order::advance(draft, id, &mut barrier) || has_trial {
         *tracker = None;
     }
+    let canaries = canary::drive(draft, id, placements, rng);
     let service = draft.service(id).map(start_order::in_force);
     let Some(service) = service.map(alloc::borrow::Cow::into_owned) else {
         apply::remove_tasks_of_missing_service(draft, id, &mut barrier);
@@ -213,6 +220,9 @@ pub(crate) fn reconcile_service(
     let (mut plan, part) = decide(draft, &service, placements, tracker);
     if let Some((task, desired)) = service.withdrawn_task() {
         plan.stop(task, desired);
+    }
+    for task in &canaries {
+        plan.stop(task, TaskState::Shutdown);
     }
     let (wake, part) = (plan.wake, part.as_ref());
     apply::undrain(draft, &service, part, &plan);

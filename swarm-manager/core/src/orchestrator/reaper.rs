@@ -31,8 +31,13 @@ pub(super) fn reap(
     let mut gone: Vec<TaskId> = Vec::new();
     for task in tasks {
         match service {
+            // Canaries share one history, and displace no task of a slot.
+            Some(_) if task.is_canary && task.desired_state != TaskState::Remove => {
+                let key = (SlotKey::Number(0), None);
+                history.entry(key).or_default().push(task);
+            }
             // Rebalancing removes these itself, and they must not displace the slot's own.
-            Some(service) if service.is_on_trial(&task.id) => {}
+            Some(service) if service.is_on_trial(task) => {}
             // A cron job keeps whole runs.
             Some(service) if task.desired_state != TaskState::Remove && service.cron.is_none() => {
                 // The earlier runs of a job must not displace the attempts that its policy counts.

@@ -70,7 +70,7 @@ impl<'t> Slots<'t> {
                     .entry(SlotKey::of(service, task))
                     .or_default()
                     .push(task);
-            } else if is_of_current_run(service, task) && !service.is_on_trial(&task.id) {
+            } else if is_of_current_run(service, task) && !service.is_on_trial(task) {
                 let slot = by_key.entry(SlotKey::of(service, task)).or_default();
                 slot.tasks.push(task);
             }

@@ -24,7 +24,7 @@ fn replaces(draft: &Draft<'_>, new: &Task, old: &Task) -> bool {
         && old.desired_state != TaskState::Remove
         && draft
             .service(&old.service)
-            .is_some_and(|it| !it.is_on_trial(&old.id))
+            .is_some_and(|it| !it.is_on_trial(old))
 }
 
 /// The usage of a node, without the task's predecessors if it needs their room.

@@ -54,7 +54,7 @@ fn has_better_node(draft: &Draft<'_>, placements: &Placements, task: &Task) -> b
         return false;
     };
     let is_bound = service.spec.mode.is_per_node()
-        || service.is_on_trial(&task.id)
+        || service.is_on_trial(task)
         || matches!(
             node_wait::wait(&service.spec.annotations.labels),
             Ok(Some(_))

@@ -64,7 +64,12 @@ fn unknown(object: &Object, known: &BTreeMap<String, Value>) -> io::Result<Optio
         Object::Network(network) => lost(&network.spec, known.get("network")),
         Object::File(file) => lost(&file.spec, known.get("file")),
         // A task's specification is a copy of its service's, and a volume has none.
-        Object::Task(_) | Object::Volume(_) | Object::Bans(_) | Object::User(_) => Ok(None),
+        Object::Task(_)
+        | Object::Volume(_)
+        | Object::Bans(_)
+        | Object::User(_)
+        | Object::Release(_)
+        | Object::Revision(_) => Ok(None),
     }
 }
 

@@ -74,6 +74,14 @@ fn steps() -> Vec<Step> {
     steps.extend(all().into_iter().map(Object::Volume).map(accept));
     steps.extend(all().into_iter().map(Object::Bans).map(accept));
     steps.extend(all().into_iter().map(Object::User).map(accept));
+    steps.extend(all().into_iter().map(Object::Release).map(accept));
+    steps.extend(
+        all()
+            .into_iter()
+            .map(Box::new)
+            .map(Object::Revision)
+            .map(accept),
+    );
     for node in all::<Node>() {
         // A change of the role would be a demotion, which a separate rule checks.
         steps.push((vec![remove(ObjectId::Node(node.id.clone()))], false));

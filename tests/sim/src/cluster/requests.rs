@@ -184,7 +184,10 @@ impl Process {
             if transaction.author.is_empty() {
                 transaction = transaction.by(OPERATOR);
             }
-            Ok(transaction)
+            if let Request::Restore(_) = request {
+                return Ok(transaction);
+            }
+            Ok(control::record_releases(store, transaction))
         };
         let (index, transaction) = self.write(decide).await?;
         Ok(Response::Written(index, transaction))

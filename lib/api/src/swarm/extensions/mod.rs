@@ -8,6 +8,7 @@ pub mod page;
 pub mod plan;
 pub mod problem;
 pub mod rebalance;
+pub mod release;
 pub mod stack;
 pub mod stats;
 pub mod user;

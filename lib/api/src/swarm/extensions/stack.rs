@@ -32,6 +32,8 @@ pub struct StackUpload {
     pub variables: BTreeMap<String, String>,
     /// Whether the stack's services that the file lacks are removed.
     pub prune: bool,
+    /// The token of the plan that the deployment must follow, or empty.
+    pub token: String,
 }
 
 /// What `stack deploy` has printed.

@@ -90,7 +90,8 @@ impl Service {
         let Some(cron) = &self.cron else {
             // A client would take the end of a repair for that of the rollout that waits.
             let own = (self.update_status.as_ref()).filter(|_| self.start_hold.is_none());
-            return self.blocked_status().or_else(|| own.cloned());
+            let held = self.trial_status().or_else(|| self.blocked_status());
+            return held.or_else(|| own.cloned());
         };
         let is_forced =
             |run: &CronRun| run.scheduled_at.is_none() && run.spec_version == self.spec_version;

@@ -30,6 +30,8 @@ pub enum Controller {
     Update,
     /// Sleep of idle services.
     Sleep,
+    /// Trials with canaries.
+    Canary,
 }
 
 impl Controller {
@@ -43,6 +45,7 @@ impl Controller {
             Self::Rebalance => "rebalance",
             Self::Update => "update",
             Self::Sleep => "sleep",
+            Self::Canary => "canary",
         }
     }
 }

@@ -5,6 +5,7 @@ mod decision;
 mod rebalance;
 mod sleep;
 mod start_hold;
+mod trial;
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::time::Duration;
@@ -15,8 +16,11 @@ pub use rebalance::{FailedMoves, Rebalance, TaskMove, TaskMovePhase};
 use serde::{Deserialize, Serialize};
 pub use sleep::{SleepPhase, SleepStatus, WAKE_TIMEOUT};
 pub use start_hold::{START_AFTER_LABEL, StartHold};
+pub use trial::{Trial, TrialState};
 
-use super::{Annotations, Endpoint, EndpointSpec, Meta, TaskSpec, TaskState, Version};
+use super::{
+    Annotations, Endpoint, EndpointSpec, Meta, ReleaseOutcome, TaskSpec, TaskState, Version,
+};
 use crate::{
     id::{NodeId, ServiceId},
     time::Timestamp,
@@ -32,7 +36,7 @@ pub struct Service {
     pub meta: Meta,
     /// The user's specification.
     pub spec: ServiceSpec,
-    /// Increases with every change of `spec`. A task with a lower number was made from an earlier
+    /// Increases with every change of `spec`, except scaling during an update. A task with a lower number was made from an earlier
     /// specification.
     pub spec_version: u64,
     /// The specification before the last update, for `service rollback`.
@@ -78,6 +82,15 @@ pub struct Service {
     /// Present if the service sleeps while it is idle, and has replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sleep: Option<SleepStatus>,
+    /// Present from an update with canaries until they have stopped or taken their slots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Trial>,
+    /// The final outcome of its last release, once a later request would hide that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release_outcome: Option<ReleaseOutcome>,
+    /// The digest of the local image that a rollback of its stack needs, or empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub rollback_image: String,
 }
 
 /// The user's specification of a service.

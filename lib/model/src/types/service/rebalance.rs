@@ -6,7 +6,7 @@ use super::Service;
 use crate::{
     id::{NodeId, TaskId},
     time::Timestamp,
-    types::TaskState,
+    types::{Task, TaskState},
 };
 
 /// The rebalancing of a service.
@@ -87,13 +87,15 @@ impl Service {
         }
     }
 
-    /// Whether a move has made the task, and has not given it the slot. Restarts, updates and
-    /// drains decide as if it did not exist.
-    pub fn is_on_trial(&self, task: &TaskId) -> bool {
-        self.rebalance.as_ref().is_some_and(|state| {
-            let is_tried = |it: &TaskMove| it.new == *task && it.phase != TaskMovePhase::Stopping;
+    /// Whether the task is a canary, or a move has made it and has not given it the slot. Restarts,
+    /// updates and drains decide as if it did not exist.
+    pub fn is_on_trial(&self, task: &Task) -> bool {
+        let id = &task.id;
+        let is_moved = self.rebalance.as_ref().is_some_and(|state| {
+            let is_tried = |it: &TaskMove| it.new == *id && it.phase != TaskMovePhase::Stopping;
             state.moving.as_ref().is_some_and(is_tried)
-                || state.failed.as_ref().is_some_and(|it| it.task == *task)
-        })
+                || state.failed.as_ref().is_some_and(|it| it.task == *id)
+        });
+        task.is_canary || is_moved
     }
 }

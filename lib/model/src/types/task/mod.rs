@@ -85,6 +85,9 @@ pub struct Task {
     /// neither for the restart policy nor against an update.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub excused: bool,
+    /// Whether it tries a new release beside its slot's task, and has not been promoted.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_canary: bool,
     /// The mounts of its slot's [`super::Service::inherited_volumes`]. They take the place of its
     /// anonymous volumes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -442,6 +445,14 @@ impl ContainerSpec {
         let secrets = self.secrets.iter().map(|file| (FileKind::Secret, file));
         let configs = self.configs.iter().map(|file| (FileKind::Config, file));
         secrets.chain(configs)
+    }
+
+    /// The references to secrets, or those to configs.
+    pub const fn files_mut(&mut self, kind: FileKind) -> &mut Vec<FileReference> {
+        match kind {
+            FileKind::Secret => &mut self.secrets,
+            FileKind::Config => &mut self.configs,
+        }
     }
 }
 

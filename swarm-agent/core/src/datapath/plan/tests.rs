@@ -89,6 +89,7 @@ fn endpoint(
         discoverable: false,
         health_unknown: false,
         stopping: false,
+        former_targets: Vec::new(),
         has_net_admin: false,
         ipv6: None,
     };

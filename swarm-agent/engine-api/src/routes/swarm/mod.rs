@@ -18,9 +18,9 @@ use swarm_api::{
             backup::{BACKUP_PATH, RESTORE_PATH},
             containers::PATH as CONTAINERS_PATH,
             off_site as backups,
-            plan::PATH as PLAN_PATH,
+            plan::{APPLY_PATH, PATH as PLAN_PATH},
             problem::{PATH as PROBLEMS_PATH, STATUS_PATH},
-            rebalance,
+            rebalance, release,
             stats::PATH as STATS_PATH,
             user, volume_home,
         },
@@ -33,7 +33,7 @@ use swarm_model::types::FileKind;
 use self::{
     cluster::{backup, off_site, problems},
     nodes::{containers, import, stats},
-    services::plan,
+    services::{plan, releases},
     traffic::{capture, matrix, network_test, node_reports},
 };
 use crate::access::{
@@ -110,6 +110,11 @@ fn object_routes() -> Routes {
         .post("/services/create", Admin, Changes(Subject::Service), services::create)
         .post(service::PREVIEW_PATH, Admin, Reads(Subject::Service), services::preview)
         .post(PLAN_PATH, Release, Discloses(Subject::Service), plan::plan)
+        .post(APPLY_PATH, Release, Changes(Subject::Service), plan::apply)
+        .get(release::PATH, View, Reads(Subject::Service), releases::list)
+        .post(release::OPEN_PATH, Release, Changes(Subject::Service), releases::open)
+        .post(release::CLOSE_PATH, Release, Changes(Subject::Service), releases::close)
+        .post(release::ROLLBACK_PATH, Admin, Changes(Subject::Service), releases::roll_back)
         .post(rebalance::PATH, Admin, Changes(Subject::Service), services::rebalance)
         .post(&swarm_api::swarm::sleep::wake_path("{id}"), Admin, Changes(Subject::Service), services::wake)
         .get("/services/{id}", SERVICE, Reads(Subject::Service), services::inspect)

@@ -76,22 +76,11 @@ pub(crate) fn warn_of_lost(
     why: &str,
 ) -> Outcome {
     let name = &old.name;
-    lost(old, new).try_for_each(|label| {
+    restrictions::lost(&old.labels, &new.labels).try_for_each(|label| {
         app.warn(format_args!(
             "WARNING: {name} loses the label {label}, which {why}"
         ))
     })
-}
-
-/// `LABEL=VALUE` of the labels that protect traffic or data, and that `new` lacks.
-pub(crate) fn lost(old: &ServiceSpec, new: &ServiceSpec) -> impl Iterator<Item = String> {
-    let protects = |label: &str| {
-        let prefixes = ["swarm.traffic.allow", "swarm.volume."];
-        policy::is_label(label) || prefixes.iter().any(|it| label.starts_with(it))
-    };
-    let lost =
-        (old.labels.iter()).filter(move |it| protects(it.0) && !new.labels.contains_key(it.0));
-    lost.map(|(label, value)| format!("{label}={value}"))
 }
 
 #[cfg(test)]

@@ -83,6 +83,7 @@ pub(crate) async fn print(app: &mut App, matches: &Matches, tasks: Vec<Task>) ->
 fn task_name(task: &Task, service: &str) -> String {
     match task.slot {
         0 => format!("{service}.{}", task.node_id),
+        slot if task.canary => format!("{service}.{slot} (canary)"),
         slot => format!("{service}.{slot}"),
     }
 }

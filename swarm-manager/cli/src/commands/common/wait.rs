@@ -46,6 +46,7 @@ pub(crate) async fn for_rollback(app: &mut App, service: &str, matches: &Matches
 pub(crate) async fn for_stack(
     app: &mut App,
     services: &[(String, String)],
+    goal: Goal,
     announce: bool,
     matches: &Matches,
 ) -> Outcome {
@@ -55,7 +56,7 @@ pub(crate) async fn for_stack(
         }
         let ids = services.iter().map(|(id, _)| id.as_str());
         let others: Vec<&str> = ids.filter(|other| other != id).collect();
-        watch(app, id, Goal::Update, matches, &others).await?;
+        watch(app, id, goal, matches, &others).await?;
     }
     Ok(())
 }
@@ -86,10 +87,10 @@ async fn watch(
         match polled {
             Ok(Verdict::Done) => return Ok(()),
             Ok(Verdict::Continue) if polls % POLLS_PER_LIST != 0 => {}
-            Ok(Verdict::Continue) if failed(app, others).await?.is_empty() => {}
-            Ok(Verdict::Continue) => join(failures(app, others).await?)?,
+            Ok(Verdict::Continue) if failed(app, others, goal).await?.is_empty() => {}
+            Ok(Verdict::Continue) => join(failures(app, others, goal).await?)?,
             Err(error) => {
-                let more = failures(app, others).await.unwrap_or_default();
+                let more = failures(app, others, goal).await.unwrap_or_default();
                 return join([error].into_iter().chain(more).collect());
             }
         }
@@ -101,22 +102,23 @@ async fn watch(
 }
 
 /// The services among `ids` whose update has failed.
-async fn failed(app: &App, ids: &[&str]) -> Result<Vec<Service>, CliError> {
+async fn failed(app: &App, ids: &[&str], goal: Goal) -> Result<Vec<Service>, CliError> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
     let wanted = filters(ids.iter().map(|id| ("id", *id)));
     let services: Vec<Service> = app.client.get("/services", &[("filters", &wanted)]).await?;
-    Ok(services.into_iter().filter(progress::has_failed).collect())
+    let has_failed = |service: &Service| progress::has_failed(service, goal);
+    Ok(services.into_iter().filter(has_failed).collect())
 }
 
 /// Their errors, once the leader has blocked the rollouts that wait for the first failure.
-async fn failures(app: &App, ids: &[&str]) -> Result<Vec<CliError>, CliError> {
+async fn failures(app: &App, ids: &[&str], goal: Goal) -> Result<Vec<CliError>, CliError> {
     tokio::time::sleep(POLL).await;
-    let (mut services, mut errors) = (failed(app, ids).await?, Vec::new());
+    let (mut services, mut errors) = (failed(app, ids, goal).await?, Vec::new());
     services.sort_by_key(|service| ids.iter().position(|id| *id == service.id));
     for Service { id, .. } in services {
-        let mut reducer = Reducer::new(&id, Goal::Update, i64::MAX);
+        let mut reducer = Reducer::new(&id, goal, i64::MAX);
         errors.extend(poll(app, &id, &mut reducer, &mut Vec::new()).await.err());
     }
     Ok(errors)

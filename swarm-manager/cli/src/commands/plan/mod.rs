@@ -10,6 +10,7 @@ use swarm_api::network::{NetworkCreate, NetworkResource};
 use swarm_api::swarm::extensions::plan::{PATH, Plan, PlanAction, PlanKind, PlanRequest, PlanStep};
 use swarm_api::swarm::service::Service;
 use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_model::labels::restrictions;
 
 use super::labels;
 use crate::app::App;
@@ -25,6 +26,12 @@ pub(super) const FORMAT: Flag = flag(
     "format",
     Kind::Text,
     "With --dry-run: print the plan as \"json\"",
+);
+
+pub(super) const TOKEN: Flag = flag(
+    "plan",
+    Kind::Text,
+    "Do exactly what the --dry-run with this token has shown, or nothing",
 );
 
 /// How a plan is printed.
@@ -44,6 +51,21 @@ pub(super) fn format(matches: &Matches) -> Result<Option<Format>, CliError> {
         (true, other) => Err(CliError::refused(format!(
             "invalid format {other:?}: a plan has only the format json"
         ))),
+    }
+}
+
+/// The value of [`TOKEN`]. An empty one comes from a pipeline that has lost it.
+pub(super) fn token(matches: &Matches) -> Result<Option<&str>, CliError> {
+    let token = matches.text(TOKEN.name).trim();
+    match (matches.changed(TOKEN.name), matches.on("dry-run")) {
+        (false, _) => Ok(None),
+        (true, true) => Err(CliError::refused(
+            "--plan may not be combined with --dry-run",
+        )),
+        (true, false) if token.is_empty() => Err(CliError::refused(
+            "--plan needs the token that --dry-run has printed",
+        )),
+        (true, false) => Ok(Some(token)),
     }
 }
 
@@ -103,7 +125,9 @@ pub(super) async fn print(
                 old.spec.clone()
             }
         });
-        let lost = old.iter().flat_map(|old| labels::lost(old, new));
+        let lost = old
+            .iter()
+            .flat_map(|old| restrictions::lost(&old.labels, &new.labels));
         (step.warnings).extend(lost.map(|label| format!("loses the label {label}")));
         if objects.unresolved.contains(&new.name) {
             add_unknown_digest(step);
@@ -111,8 +135,15 @@ pub(super) async fn print(
         }
     }
     traffic::add_denials(app, objects, &mut plan).await;
+    if !objects.is_deployment {
+        plan.token.clear();
+    }
+    show(app, &plan, format)
+}
+
+pub(super) fn show(app: &mut App, plan: &Plan, format: Format) -> Outcome {
     match format {
-        Format::Text => app.say(text(&plan).trim_end()),
+        Format::Text => app.say(text(plan).trim_end()),
         Format::Json => app.put(&format!("{:#}\n", json!(plan))),
     }
 }
@@ -154,6 +185,9 @@ fn text(plan: &Plan) -> String {
     }
     for note in &plan.notes {
         _ = writeln!(text, "Note: {note}");
+    }
+    if plan.changed && !plan.token.is_empty() {
+        _ = writeln!(text, "To do exactly this, add --plan {}", plan.token);
     }
     text
 }

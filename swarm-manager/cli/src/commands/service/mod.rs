@@ -22,7 +22,7 @@ use swarm_api::swarm::service::{Service, ServiceUpdated};
 
 pub(super) use ls::{flags as list_flags, print};
 
-use super::{Arguments, Command, handler, leaf, no_flags, remove, wait};
+use super::{Arguments, Command, handler, history, leaf, no_flags, remove, wait};
 use crate::app::App;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -45,6 +45,13 @@ pub(super) const COMMANDS: &[Command] = &[
     )
     .flags_first(),
     leaf(
+        "history",
+        "List the releases that have changed a service",
+        "[OPTIONS] SERVICE",
+        Arguments::Exactly(1),
+        (history::flags, handler!(history::of_service)),
+    ),
+    leaf(
         "inspect",
         "Display detailed information on one or more services",
         "[OPTIONS] SERVICE [SERVICE...]",
@@ -66,6 +73,13 @@ pub(super) const COMMANDS: &[Command] = &[
         (ls::flags, handler!(ls::run)),
     )
     .alias(&["list"]),
+    leaf(
+        "promote",
+        "Begin the rollout of a service's canaries",
+        "[OPTIONS] SERVICE",
+        Arguments::Exactly(1),
+        (update::promote_flags, handler!(update::promote)),
+    ),
     leaf(
         "ps",
         "List the tasks of one or more services",

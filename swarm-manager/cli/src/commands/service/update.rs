@@ -1,19 +1,22 @@
-//! `service update` and `service rollback`.
+//! `service update`, `service rollback` and `service promote`.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 use swarm_api::network::NetworkResource;
 use swarm_api::swarm::extensions::plan::{PlanRequest, PlanService};
+use swarm_api::swarm::extensions::release::{self, Release};
 use swarm_api::swarm::service::{NEEDS_LOOKUP, Service};
+use swarm_model::labels::update::{PROMOTE, RESTORE};
 
 use super::flags::row::Given;
 use super::flags::spec_fields::container;
 use super::{DETACH, Extras, QUIET, fetch, flags::table, network_id, registry, send, wait};
 use crate::app::App;
-use crate::commands::{labels, plan, secret_config};
+use crate::commands::{history, labels, plan, secret_config};
 use crate::error::{CliError, Outcome};
-use crate::flags::{Flag, Matches};
+use crate::flags::{Flag, Kind, Matches, flag};
+use crate::progress::Goal;
 use crate::values::attachment;
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
@@ -65,7 +68,15 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if let Some(warning) = warning {
         app.warn(warning)?;
     }
-    finish(app, matches, &service, matches.on("rollback")).await
+    if matches.on("rollback") {
+        return finish_rollback(app, matches, &service).await;
+    }
+    let goal = if service.spec.labels.contains_key(RESTORE) {
+        Goal::Rollback
+    } else {
+        Goal::Update
+    };
+    finish(app, matches, name, goal).await
 }
 
 /// `changed` is the service with its new specification.
@@ -129,32 +140,83 @@ async fn network_ids(app: &App, matches: &Matches) -> Result<BTreeMap<String, St
     Ok(ids)
 }
 
-async fn finish(app: &mut App, matches: &Matches, sent: &Service, is_rollback: bool) -> Outcome {
-    if let Some(previous) = sent.previous_spec.as_ref().filter(|_| is_rollback) {
+async fn finish_rollback(app: &mut App, matches: &Matches, sent: &Service) -> Outcome {
+    if let Some(previous) = &sent.previous_spec {
         labels::warn_of_lost(app, &sent.spec, previous, "its previous version lacks")?;
     }
-    let name = &matches.args[0];
+    finish(app, matches, &matches.args[0], Goal::Rollback).await
+}
+
+async fn finish(app: &mut App, matches: &Matches, name: &str, goal: Goal) -> Outcome {
     app.say(name)?;
-    if matches.on("detach") {
-        return Ok(());
+    match goal {
+        _ if matches.on("detach") => Ok(()),
+        Goal::Rollback => wait::for_rollback(app, name, matches).await,
+        Goal::Update => wait::for_service(app, name, matches).await,
     }
-    if is_rollback {
-        return wait::for_rollback(app, name, matches).await;
-    }
-    wait::for_service(app, name, matches).await
 }
 
 pub(super) fn rollback_flags() -> Vec<Flag> {
+    let to = flag(
+        "to",
+        Kind::Text,
+        "The release to return to, instead of the previous specification",
+    );
+    vec![QUIET, DETACH, wait::PROGRESS_DEADLINE, to]
+}
+
+pub(super) fn promote_flags() -> Vec<Flag> {
     vec![QUIET, DETACH, wait::PROGRESS_DEADLINE]
+}
+
+pub(super) async fn promote(app: &mut App, matches: &Matches) -> Outcome {
+    let name = &matches.args[0];
+    let service = fetch(app, name).await?;
+    let Some(release) = service.trial.as_ref().map(|trial| trial.release) else {
+        return Err(CliError::refused(format!(
+            "service {name} has no canaries to promote"
+        )));
+    };
+    command(app, &service, PROMOTE, release).await?;
+    finish(app, matches, name, Goal::Update).await
+}
+
+async fn restore(app: &mut App, matches: &Matches, service: &Service, release: u64) -> Outcome {
+    // A server without a history would store the label.
+    let listed = app
+        .client
+        .get::<Vec<Release>>(release::PATH, &[(release::SERVICE, &service.id)])
+        .await;
+    listed.map_err(history::explained)?;
+    command(app, service, RESTORE, release).await?;
+
+    let restored = fetch(app, &service.id).await?;
+    labels::warn_of_lost(app, &service.spec, &restored.spec, "that release lacks")?;
+    finish(app, matches, &matches.args[0], Goal::Rollback).await
+}
+
+/// Sends a label that the managers carry out, and do not store.
+async fn command(app: &mut App, service: &Service, label: &str, release: u64) -> Outcome {
+    let mut service = service.clone();
+    service
+        .spec
+        .labels
+        .insert(label.to_owned(), release.to_string());
+    send(app, &service, &Extras::default()).await
 }
 
 pub(super) async fn rollback(app: &mut App, matches: &Matches) -> Outcome {
     let name = &matches.args[0];
+    let release = history::number(matches, "to")?;
     let service = fetch(app, name).await?;
+    if let Some(release) = release {
+        return restore(app, matches, &service, release).await;
+    }
+
     let extras = Extras {
         query: vec![("rollback", "previous")],
         auth: None,
     };
     send(app, &service, &extras).await?;
-    finish(app, matches, &service, true).await
+    finish_rollback(app, matches, &service).await
 }

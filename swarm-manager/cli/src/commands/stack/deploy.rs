@@ -12,11 +12,12 @@ use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_model::labels::start;
 use swarm_model::types::FileKind;
 
-use super::dry_run::{DryRun, is_unchanged};
+use super::dry_run::{DROPPED, DryRun, is_unchanged};
+use super::open_release::OpenRelease;
 use super::ports::{self, Holders};
 use super::preflight::{self, Existing};
 use super::remove::{POLL, remove_object};
-use super::{COMPOSE_FILE, TRANSLATE, changes, checked, files, load, stack};
+use super::{COMPOSE_FILE, TRANSLATE, changes, checked, files, identified, load, stack};
 use crate::app::App;
 use crate::client::filters;
 use crate::commands::labels::{self, annotations};
@@ -26,6 +27,7 @@ use crate::commands::wait;
 use crate::compose::{IMAGE, Plan, Planned, Stack, file_references};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
+use crate::progress::Goal;
 
 /// How long the managers may take to release a port that has moved to another service.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,6 +61,7 @@ pub(super) fn flags() -> Vec<Flag> {
         wait::PROGRESS_DEADLINE,
         plan::DRY_RUN,
         plan::FORMAT,
+        plan::TOKEN,
         TRANSLATE,
     ]
 }
@@ -85,13 +88,14 @@ async fn of_files(app: &mut App, matches: &Matches) -> Outcome {
         resolve,
         sends_credentials: matches.on("with-registry-auth"),
         dry_run: plan::format(matches)?,
+        token: plan::token(matches)?,
     };
     if !matches.changed("detach") && options.dry_run.is_none() {
         app.warn(DETACHED)?;
     }
     match deploy(app, &stack, &options).await? {
         Some(it) if !matches.on("detach") => {
-            wait::for_stack(app, &it.services, it.has_order, matches).await
+            wait::for_stack(app, &it.services, Goal::Update, it.has_order, matches).await
         }
         Some(_) | None => Ok(()),
     }
@@ -103,6 +107,8 @@ pub(super) struct Options<'a> {
     pub(super) resolve: &'a str,
     pub(super) sends_credentials: bool,
     pub(super) dry_run: Option<plan::Format>,
+    /// The value of `--plan`.
+    pub(super) token: Option<&'a str>,
 }
 
 pub(super) struct Deployed {
@@ -119,14 +125,14 @@ pub(super) async fn deploy(
 ) -> Result<Option<Deployed>, CliError> {
     let swarm = &Existing::read(app).await?;
     let mut plan = stack.plan(&swarm.networks).map_err(CliError::refused)?;
-    let mut pruned = swarm.obsolete(stack, &plan);
-    pruned.retain(|_| options.prune);
-    let pruned = &pruned;
+    let obsolete = swarm.obsolete(stack, &plan);
+    let (pruned, dropped) = obsolete.split_at(if options.prune { obsolete.len() } else { 0 });
     preflight::check(app, stack, &mut plan, swarm, pruned).await?;
     let dry_run = DryRun {
         stack,
         swarm,
         pruned,
+        dropped,
     };
     if let Some(format) = options.dry_run {
         warn_of_rules(app, &plan, swarm, pruned)?;
@@ -136,19 +142,30 @@ pub(super) async fn deploy(
             .map(|()| None);
     }
     // The role `release` has asked about each of its updates, and changes nothing else.
-    let changed = if swarm.is_release {
+    let changed = if swarm.is_release || options.token.is_some() {
         Vec::new()
     } else {
         dry_run.check(app, &plan).await?
     };
     warn_of_rules(app, &plan, swarm, pruned)?;
     warn_of_lost_rules(app, &plan, swarm)?;
+    for service in dropped {
+        app.warn(format_args!("WARNING: {}: {DROPPED}", service.spec.name))?;
+    }
+
     let names: Vec<String> = (plan.services.iter())
         .map(|it| it.spec.name.clone())
         .collect();
     let has_order = (plan.services.iter()).any(|it| it.spec.labels.contains_key(start::AFTER));
-    let ids = apply(app, options, plan, swarm, pruned, &changed).await?;
-    let services = ids.into_iter().zip(names).collect();
+    let services = if let Some(token) = options.token {
+        dry_run.apply(app, &mut plan, options, token).await?;
+        identified(app, &stack.name, names).await?
+    } else {
+        let release = OpenRelease::open(app, &stack.name).await?;
+        let applied = apply(app, options, plan, swarm, pruned, &changed).await;
+        let ids = release.close(app, applied).await?;
+        ids.into_iter().zip(names).collect()
+    };
     Ok(Some(Deployed {
         services,
         has_order,

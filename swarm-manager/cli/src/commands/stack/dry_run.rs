@@ -1,9 +1,10 @@
-//! The managers' dry run of a stack: the plan of `--dry-run`, and the last check of a real deployment.
+//! The managers' dry run of a stack: the plan of `--dry-run`, the last check of a real deployment,
+//! and a deployment that is bound to its plan.
 
 use serde_json::json;
 use swarm_api::swarm::extensions::plan::{
-    self as api, PlanAction, PlanKind, PlanRefusal, PlanRequest, PlanService, PlanStep,
-    RefusedField,
+    self as api, BoundDeployment, PlanAction, PlanKind, PlanRefusal, PlanRequest, PlanService,
+    PlanStep, RefusedField,
 };
 use swarm_api::swarm::service::Service;
 use swarm_api::swarm::service_spec::ServiceSpec;
@@ -14,9 +15,14 @@ use super::deploy::{Options, complete, credentials};
 use super::files::{self, Changed};
 use super::preflight::Existing;
 use crate::app::App;
+use crate::commands::history::NO_ROUTE;
 use crate::commands::plan::{self, Format, Objects};
 use crate::compose::{Plan, Planned, Stack, reworded};
 use crate::error::{CliError, Outcome};
+
+/// The warning about a service of the stack that its files do not have.
+pub(super) const DROPPED: &str =
+    "the stack's files lack it, and it keeps running: --prune removes it";
 
 /// Whether the managers know that a service has this specification already. They complete
 /// specifications, so the client cannot compare them itself.
@@ -37,6 +43,8 @@ pub(super) struct DryRun<'a> {
     pub(super) stack: &'a Stack,
     pub(super) swarm: &'a Existing,
     pub(super) pruned: &'a [&'a Service],
+    /// The services that the files lack, and that stay.
+    pub(super) dropped: &'a [&'a Service],
 }
 
 impl DryRun<'_> {
@@ -74,15 +82,7 @@ impl DryRun<'_> {
         options: &Options<'_>,
         format: Format,
     ) -> Outcome {
-        let mut unresolved = Vec::new();
-        for Planned { spec, .. } in &mut plan.services {
-            let (auth, known) = (
-                credentials(options, spec)?,
-                self.swarm.services.get(&spec.name),
-            );
-            let warning = complete(app, options, spec, auth.as_deref(), known).await;
-            unresolved.extend(warning.map(|_| spec.name.clone()));
-        }
+        let unresolved = self.resolve_images(app, &mut plan, options).await?;
         let mut found = plan::request(app, &self.request(&plan)).await?;
         self.refuse(&plan, found.refusal.as_ref())?;
         let mut new_networks = Vec::new();
@@ -98,6 +98,13 @@ impl DryRun<'_> {
                 ..PlanStep::default()
             });
         }
+        found
+            .steps
+            .extend(self.dropped.iter().map(|service| PlanStep {
+                name: service.spec.name.clone(),
+                warnings: vec![DROPPED.to_owned()],
+                ..PlanStep::default()
+            }));
         let objects = Objects {
             services: self.swarm.services.values().collect(),
             networks: &self.swarm.networks,
@@ -107,6 +114,67 @@ impl DryRun<'_> {
             is_deployment: true,
         };
         plan::print(app, found, &objects, format).await
+    }
+
+    /// Has the managers make the changes, if their plan has this token. No tag is resolved again later.
+    pub(super) async fn apply(
+        &self,
+        app: &mut App,
+        plan: &mut Plan,
+        options: &Options<'_>,
+        token: &str,
+    ) -> Outcome {
+        self.resolve_images(app, plan, options).await?;
+        let mut bound = BoundDeployment {
+            token: token.to_owned(),
+            request: self.request(plan),
+            ..BoundDeployment::default()
+        };
+        for Planned { spec, .. } in &plan.services {
+            let auth = credentials(options, spec)?;
+            bound
+                .registry_auth
+                .extend(auth.map(|auth| (spec.name.clone(), auth)));
+        }
+
+        let applied: api::Plan = match app.client.post(api::APPLY_PATH, &[], &bound).await {
+            Err(CliError::Daemon {
+                status: 404,
+                message,
+            }) if message == NO_ROUTE => {
+                let text = "--plan needs a server of version 0.7.0. Nothing was changed";
+                return Err(CliError::refused(text));
+            }
+            replied => replied?,
+        };
+        self.refuse(plan, applied.refusal.as_ref())?;
+
+        for service in self.pruned {
+            app.say(format_args!("Removing service {}", service.spec.name))?;
+        }
+        for Planned { spec, .. } in &plan.services {
+            let is_known = self.swarm.services.contains_key(&spec.name);
+            let verb = if is_known { "Updating" } else { "Creating" };
+            app.say(format_args!("{verb} service {}", spec.name))?;
+        }
+        Ok(())
+    }
+
+    /// Gives the services their digests, and returns the names of those that have got none.
+    async fn resolve_images(
+        &self,
+        app: &App,
+        plan: &mut Plan,
+        options: &Options<'_>,
+    ) -> Result<Vec<String>, CliError> {
+        let mut unresolved = Vec::new();
+        for Planned { spec, .. } in &mut plan.services {
+            let auth = credentials(options, spec)?;
+            let known = self.swarm.services.get(&spec.name);
+            let warning = complete(app, options, spec, auth.as_deref(), known).await;
+            unresolved.extend(warning.map(|_| spec.name.clone()));
+        }
+        Ok(unresolved)
     }
 
     fn request(&self, plan: &Plan) -> PlanRequest {

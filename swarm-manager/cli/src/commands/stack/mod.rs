@@ -5,10 +5,12 @@ mod changes;
 mod deploy;
 mod dry_run;
 mod files;
+mod open_release;
 mod ports;
 mod preflight;
 mod release;
 mod remove;
+mod rollback;
 mod shared_volumes;
 pub(crate) mod upload;
 
@@ -18,7 +20,9 @@ use std::future::ready;
 
 use swarm_api::swarm::service::Service;
 
-use super::{Arguments, Command, filter_pairs, handler, leaf, list_format, service, tasks};
+use super::{
+    Arguments, Command, filter_pairs, handler, history, leaf, list_format, service, tasks,
+};
 use crate::app::App;
 use crate::client::filters;
 use crate::compose::{Document, Loader, NAMESPACE, Stack};
@@ -61,6 +65,13 @@ pub(super) const COMMANDS: &[Command] = &[
     )
     .alias(&["up"]),
     leaf(
+        "history",
+        "List the releases of a stack",
+        "[OPTIONS] STACK",
+        Arguments::Exactly(1),
+        (history::flags, handler!(history::of_stack)),
+    ),
+    leaf(
         "ls",
         "List stacks",
         "[OPTIONS]",
@@ -84,6 +95,13 @@ pub(super) const COMMANDS: &[Command] = &[
     )
     .alias(&["remove", "down"]),
     leaf(
+        "rollback",
+        "Return a stack to an earlier release",
+        "[OPTIONS] STACK",
+        Arguments::Exactly(1),
+        (rollback::flags, handler!(rollback::run)),
+    ),
+    leaf(
         "services",
         "List the services in the stack",
         "[OPTIONS] STACK",
@@ -106,6 +124,24 @@ fn members<'a>(stack: &str, further: impl IntoIterator<Item = (&'a str, &'a str)
     let label = format!("{NAMESPACE}={stack}");
     let further: Vec<_> = further.into_iter().collect();
     filters(further.into_iter().chain([("label", label.as_str())]))
+}
+
+/// The identifiers of these services of a stack, each with its name.
+async fn identified(
+    app: &App,
+    stack: &str,
+    names: Vec<String>,
+) -> Result<Vec<(String, String)>, CliError> {
+    let wanted = members(stack, []);
+    let found: Vec<Service> = app.client.get("/services", &[("filters", &wanted)]).await?;
+    let mut ids: BTreeMap<String, String> = (found
+        .into_iter()
+        .map(|service| (service.spec.name, service.id)))
+    .collect();
+    let known = names
+        .into_iter()
+        .filter_map(|name| Some((ids.remove(&name)?, name)));
+    Ok(known.collect())
 }
 
 /// Reads the files that the command line names.

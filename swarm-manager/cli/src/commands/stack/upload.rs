@@ -22,6 +22,7 @@ pub(crate) async fn run(app: &mut App, words: &[String]) -> Outcome {
         resolve: "always",
         sends_credentials: false,
         dry_run: (words != [DEPLOY]).then_some(Format::Json),
+        token: Some(upload.token.as_str()).filter(|token| !token.is_empty()),
     };
     deploy(app, &stack, &options).await.map(drop)
 }

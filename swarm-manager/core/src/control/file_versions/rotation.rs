@@ -117,11 +117,7 @@ fn uses(spec: &ServiceSpec, kind: FileKind, versions: &BTreeSet<&FileId>) -> boo
 
 /// Puts the version `new` in the place of `others`.
 fn exchange(spec: &mut ServiceSpec, kind: FileKind, others: &BTreeSet<&FileId>, new: &FileId) {
-    let references = match kind {
-        FileKind::Secret => &mut spec.task.container.secrets,
-        FileKind::Config => &mut spec.task.container.configs,
-    };
-    for reference in references {
+    for reference in spec.task.container.files_mut(kind) {
         if others.contains(&reference.file) {
             reference.file.clone_from(new);
         }

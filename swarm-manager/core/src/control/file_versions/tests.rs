@@ -354,8 +354,14 @@ fn a_version_goes_after_its_retention_once_no_spec_or_task_needs_it() {
     );
     cluster.run();
     cluster.pass(UPDATE * 2);
-    // Neither "two" nor "three" has ever run, so a rollback leads to "one".
-    assert_eq!(wait(&mut cluster, half), ["four", "last", "one"]);
+    assert_eq!(wait(&mut cluster, half).len(), 5);
+
+    // These releases push the others out of the history. "four" is the target of a rollback.
+    for number in 0..10 {
+        let image = format!("nginx:1.{number}");
+        cluster.update(&web, |spec| spec.task.container.image = image);
+    }
+    assert_eq!(wait(&mut cluster, half), ["four", "last"]);
 }
 
 #[test]

@@ -45,7 +45,7 @@ const MIN_HEALTH_DURATION: Duration = Duration::from_millis(1);
 /// Ports the data path may use: below are well-known ones, above the ephemeral ones.
 const DATA_PATH_PORTS: core::ops::RangeInclusive<u16> = 1024..=49151;
 
-fn invalid(message: impl Into<alloc::string::String>) -> ControlError {
+pub(in crate::control) fn invalid(message: impl Into<alloc::string::String>) -> ControlError {
     ControlError::new(Code::InvalidArgument, message)
 }
 
@@ -105,6 +105,7 @@ pub(in crate::control) fn service_spec(
     traffic::check(spec).map_err(|error| invalid(error.to_string()))?;
     policy::check_service(spec).map_err(|error| invalid(error.to_string()))?;
     swarm_model::labels::sleep::check(spec).map_err(invalid)?;
+    crate::orchestrator::canary::check(spec).map_err(invalid)?;
     mode(spec)?;
     for update in spec.update.iter().chain(&spec.rollback) {
         update_config(update)?;

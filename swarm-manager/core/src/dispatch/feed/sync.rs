@@ -98,8 +98,11 @@ impl<T: Clone + PartialEq> Feed<T> {
                 let held = store.task(id).map_or(&[][..], addresses);
                 self.note_holder(store, touched.id.clone(), held);
             }
-            // A file never changes, and a node gets it together with a task. No node gets a user.
-            ObjectId::File(..) | ObjectId::User(_) => {}
+            // A file never changes, and a node gets it together with a task. No node gets the others.
+            ObjectId::File(..)
+            | ObjectId::User(_)
+            | ObjectId::Release(_)
+            | ObjectId::Revision(_) => {}
             ObjectId::Volume(name) => self.note_volume(store, name),
             ObjectId::Bans(number) => self.note_bans(store, *number),
         }

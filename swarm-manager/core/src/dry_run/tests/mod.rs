@@ -7,7 +7,7 @@ use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
-    labels::{cron, start},
+    labels::{cron, start, update},
     requests::{
         DeployedFile, DeployedService, Deployment, DeploymentPlan, NewNetwork, RefusedField,
     },
@@ -231,9 +231,46 @@ fn a_path_that_loses_its_volume_and_a_move_without_a_target_get_a_warning_and_a_
         [
             "Remove db: stops 1 task",
             "Create db2: starts 1 task",
-            "image: nginx:1"
+            "image: nginx:1",
+            "volume at /4: data"
         ]
     );
+}
+
+#[test]
+fn a_plan_names_what_a_new_service_exposes_and_the_data_that_a_removed_one_leaves() {
+    let (world, _) = World::with(database("db", "move"));
+    let mut web = service_spec("web", 1);
+    web.endpoint = Some(publish(&[port(8080, 80)]));
+    web.task.container.mounts = [mount("uploads")].into();
+    let mut replaced = of([web]);
+    replaced.removed.push("db".into());
+    assert_eq!(
+        lines(&world.cluster, &replaced)[..6],
+        [
+            "Remove db: stops 1 task",
+            "! volume data loses its last mount, and its data stays on n2",
+            "Create web: starts 1 task",
+            "image: nginx:1",
+            "ports: 8080:80/tcp",
+            "volume at /7: uploads",
+        ]
+    );
+}
+
+#[test]
+fn a_plan_announces_a_trial_and_follows_the_rollout_beyond_it() {
+    let mut world = World::new();
+    let mut spec = service_spec("web", 3);
+    (spec.annotations.labels).insert(update::CANARY.into(), "1:10m".into());
+    world.create(spec);
+    let plan = edited(&world, "web", new_image);
+    assert!(
+        plan[0].starts_with("Update web: replaces 3 tasks"),
+        "{plan:?}"
+    );
+    let trial = "trial: 1 canary beside the old tasks, for 10m0s";
+    assert!(plan.iter().any(|line| line == trial), "{plan:?}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use swarm_model::{
     time::Timestamp,
     types::{
         Availability, Controller, Decision, Node, NodeState, Outcome, Service, ServiceMode, Task,
-        TaskState, UpdateState,
+        TaskState, TrialState, UpdateState,
     },
 };
 
@@ -39,6 +39,8 @@ struct Unmet {
     is_final: bool,
     /// Whether a request has yet to come, which may be one of the same deployment.
     is_missing: bool,
+    /// Whether canaries must be promoted first.
+    awaits_trial: bool,
     /// The task that has failed for good.
     task: Option<TaskId>,
 }
@@ -54,6 +56,13 @@ impl Unmet {
     fn missing(detail: impl Into<String>) -> Self {
         Self {
             is_missing: true,
+            ..Self::for_now(detail)
+        }
+    }
+
+    fn on_trial(detail: impl Into<String>) -> Self {
+        Self {
+            awaits_trial: true,
             ..Self::for_now(detail)
         }
     }
@@ -102,6 +111,8 @@ pub(super) fn obstacle(draft: &Draft<'_>, service: &Service) -> Option<Decision>
         } else {
             Decision::waiting(Controller::Start, MISSING, message)
         }
+    } else if all.iter().any(|(_, unmet)| unmet.awaits_trial) {
+        Decision::waiting(Controller::Start, start::AWAITS_TRIAL, message)
     } else {
         Decision::waiting(Controller::Start, "waiting", message)
     };
@@ -148,12 +159,7 @@ fn check(
         return Err(Unmet::missing(format!("its label {RELEASE} differs")));
     }
     if other.start_hold.is_some() {
-        let is_blocked = super::standing(other).is_some_and(|it| it.outcome == Outcome::Failed);
-        return Err(if is_blocked {
-            Unmet::for_good("its own rollout is blocked")
-        } else {
-            Unmet::for_now("its own rollout waits")
-        });
+        return Err(held(other));
     }
     let slots = Slots::of(draft.tasks_of_service(&other.id).collect(), other);
     match condition {
@@ -171,6 +177,24 @@ fn check(
         Condition::Completed => {
             check_places(draft, other, &slots, has_succeeded).map_err(|it| failure(&slots, it))
         }
+    }
+}
+
+/// Why the rollout of another service has not begun.
+fn held(other: &Service) -> Unmet {
+    let trial = other.open_trial().map(|trial| trial.state);
+    match (trial, super::standing(other)) {
+        (Some(TrialState::Failed), _) => Unmet::for_good("its canary has failed"),
+        (Some(TrialState::Starting | TrialState::Running), _) => {
+            Unmet::on_trial("its canaries are not promoted yet")
+        }
+        (_, Some(wait)) if wait.outcome == Outcome::Failed => {
+            Unmet::for_good("its own rollout is blocked")
+        }
+        (_, Some(wait)) if wait.action == start::AWAITS_TRIAL => {
+            Unmet::on_trial("its own rollout waits")
+        }
+        (_, _) => Unmet::for_now("its own rollout waits"),
     }
 }
 

@@ -7,6 +7,8 @@ use swarm_model::{
     types::{Controller, Decision, Service, ServiceMode, ServiceSpec, StartHold},
 };
 
+use crate::orchestrator::canary;
+
 /// Holds the first rollout of a new service.
 pub(crate) fn on_create(service: &mut Service, now: Timestamp) {
     service.start_hold = has_dependencies(service).then(|| StartHold {
@@ -25,18 +27,22 @@ pub(crate) fn on_update(before: &Service, service: &mut Service, is_forced: bool
             Decision::done(Controller::Start, "superseded", message),
         );
     }
-    if !has_dependencies(service) {
-        return release(service);
+    if !has_dependencies(service) && !has_canaries(service) {
+        return release(service, now);
     }
-    service.start_hold = next(before, service, is_forced, now);
-    if service.start_hold.is_none() {
-        // They have never run, and a rollback must not take them past the start order.
+
+    let is_needed = |hold: &StartHold| hold.in_force.is_some() || has_dependencies(service);
+    service.start_hold = next(before, service, is_forced, now).filter(is_needed);
+    canary::on_update(before, service, now);
+    if service.start_hold.is_none() || service.open_trial().is_some() {
+        // They have never run. A rollback must not take them past the start order, and ends a trial.
         service.waiting_specs.clear();
     }
 }
 
 /// Lets the rollout begin.
-pub(super) fn release(service: &mut Service) {
+pub(super) fn release(service: &mut Service, now: Timestamp) {
+    canary::end(service, now);
     if service
         .start_hold
         .take()
@@ -50,6 +56,7 @@ pub(super) fn release(service: &mut Service) {
 
 /// Ends the wait of a service that is rolled back.
 pub(crate) fn cancel(service: &mut Service, now: Timestamp) {
+    canary::end(service, now);
     if service.start_hold.take().is_some() {
         let message = "a rollback has ended the wait";
         service.settle(now, Decision::done(Controller::Start, "cancelled", message));
@@ -74,7 +81,11 @@ pub(crate) fn repair(service: &mut Service, change: impl Fn(&mut ServiceSpec)) {
     }
 }
 
-fn has_dependencies(service: &Service) -> bool {
+fn has_canaries(service: &Service) -> bool {
+    canary::canaries_of(&service.spec).is_some()
+}
+
+pub(super) fn has_dependencies(service: &Service) -> bool {
     start::dependencies(&service.spec.annotations.labels).is_ok_and(|all| !all.is_empty())
 }
 
@@ -87,9 +98,12 @@ fn next(before: &Service, service: &Service, is_forced: bool, now: Timestamp) ->
     } else {
         replaces_tasks(&before.spec, &service.spec)
     };
+    // Canaries try every change, also one that the start order takes for a repair.
+    let is_same_release =
+        |old: &ServiceSpec| !has_canaries(service) && is_same_release(old, &service.spec);
     let Some(hold) = before.start_hold else {
         let goes_on = !is_job && before.spec.mode != ServiceMode::Replicated { replicas: 0 };
-        let is_repair = !runs_again && (is_forced || is_same_release(&before.spec, &service.spec));
+        let is_repair = !runs_again && (is_forced || is_same_release(&before.spec));
         return (starts_tasks && !is_repair).then_some(StartHold {
             in_force: goes_on.then_some(before.spec_version),
             since: now,
@@ -97,7 +111,7 @@ fn next(before: &Service, service: &Service, is_forced: bool, now: Timestamp) ->
         });
     };
     let is_undone = (before.spec_in_force())
-        .is_some_and(|it| !replaces_tasks(it, &service.spec) || is_same_release(it, &service.spec));
+        .is_some_and(|it| !replaces_tasks(it, &service.spec) || is_same_release(it));
     let since = if starts_tasks { now } else { hold.since };
     (!is_undone).then_some(StartHold { since, ..hold })
 }

@@ -21,12 +21,12 @@ use swarm_model::{
     labels::start,
     store::Draft,
     types::{
-        Condition, ConditionKind, Controller, Decision, Service, Task, TaskState, UpdateState,
-        UpdateStatus,
+        Condition, ConditionKind, Controller, Decision, Service, Task, TaskState, TrialState,
+        UpdateState, UpdateStatus,
     },
 };
 
-use super::barrier::Barrier;
+use super::{barrier::Barrier, canary};
 pub(crate) use conditions::{deadline, mismatch};
 pub(crate) use hold::{cancel, on_create, on_update, repair};
 
@@ -54,12 +54,17 @@ pub(crate) fn in_force(service: &Service) -> Cow<'_, Service> {
     Cow::Owned(view)
 }
 
-/// Records what a rollout waits for, or releases it. Returns whether it was released.
+/// Records what a rollout waits for, or begins its trial, or releases it. Returns whether it was released.
 pub(super) fn advance(draft: &mut Draft<'_>, id: &ServiceId, barrier: &mut Barrier<'_>) -> bool {
     let Some(service) = draft.service(id).filter(|it| it.start_hold.is_some()) else {
         return false;
     };
-    let obstacle = conditions::obstacle(draft, service);
+    let trial = service.open_trial().map(|trial| trial.state);
+    let obstacle = match trial {
+        None | Some(TrialState::Waiting) => conditions::obstacle(draft, service),
+        Some(TrialState::Promoted) => None,
+        Some(_) => return false,
+    };
     for task in superseded(draft, service) {
         if draft.is_full() {
             return false;
@@ -73,12 +78,20 @@ pub(super) fn advance(draft: &mut Draft<'_>, id: &ServiceId, barrier: &mut Barri
     let Some(mut service) = draft.service(id).filter(|_| !draft.is_full()).cloned() else {
         return false;
     };
-    hold::release(&mut service);
-    let message = "the services that the rollout comes after are ready";
-    let released = Decision::done(Controller::Start, "released", message);
-    service.decide(draft.now(), released);
+
+    let now = draft.now();
+    if trial != Some(TrialState::Promoted) && hold::has_dependencies(&service) {
+        let message = "the services that the rollout comes after are ready";
+        service.decide(now, Decision::done(Controller::Start, "released", message));
+    }
+    let is_released = trial != Some(TrialState::Waiting);
+    if is_released {
+        hold::release(&mut service, now);
+    } else {
+        canary::begin(&mut service, now);
+    }
     draft.put_service(service);
-    true
+    is_released
 }
 
 /// The pending tasks of specifications that were replaced while they waited. They must not start

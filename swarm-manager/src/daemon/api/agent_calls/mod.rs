@@ -1,7 +1,8 @@
 //! The service for calls to agents. `relay` connects a caller with an agent, and `images` and
 //! `volumes` make such calls for a node that needs the image of a task, or the data of a move.
 //! `network_test` makes them for probes between the nodes, and `plugins` for the leader's own calls
-//! to plugins, such as those for `secrets`. `backups` has the leader's jobs of off-site backups.
+//! to plugins, such as those for `secrets`. `backups` has the leader's jobs of off-site backups,
+//! and `trials` reads the traffic of canaries.
 
 pub(crate) mod backups;
 mod images;
@@ -9,6 +10,7 @@ mod network_test;
 mod plugins;
 mod relay;
 mod secrets;
+pub(crate) mod trials;
 mod volumes;
 
 use std::sync::{Arc, atomic::AtomicUsize};

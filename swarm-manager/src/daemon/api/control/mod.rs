@@ -12,6 +12,7 @@ mod dispatch;
 mod events;
 mod networks;
 mod nodes;
+mod releases;
 mod secrets_configs;
 mod services;
 mod tasks;
@@ -21,6 +22,7 @@ mod volumes;
 use std::{pin::Pin, sync::Arc};
 
 use futures::Stream;
+use swarm_manager_core::control::record_releases;
 use swarm_manager_replica::write;
 use swarm_model::{
     error::{Code, ControlError},
@@ -61,7 +63,8 @@ impl Reader {
     }
 }
 
-/// The access to the store for one call that writes. Every transaction gets the call's author.
+/// The access to the store for one call that writes. Every transaction gets the call's author, and
+/// is recorded in the histories of its services.
 struct Writer {
     reader: Reader,
     author: String,
@@ -87,7 +90,7 @@ impl Writer {
     ) -> Result<T, ControlError> {
         let written = write(&self.running().raft, |store, now| {
             let (result, transaction) = decide(store, now)?;
-            Ok((result, transaction.by(&self.author)))
+            Ok((result, record_releases(store, transaction.by(&self.author))))
         });
         let written = written.await;
         let written = written.inspect_err(|reason| tracing::info!(%reason, "a change is refused"));

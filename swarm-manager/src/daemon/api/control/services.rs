@@ -1,22 +1,16 @@
 //! The control service's calls for services.
 
-use std::time::{Duration, Instant};
-
 use swarm_manager_core::{control, dry_run};
-use swarm_manager_replica::check_compatibility;
 use swarm_model::{
     error::ControlError,
     id::ServiceId,
-    requests::{Deployment, DeploymentPlan, Preview, RebalancePlan, ServiceCounts, find_service},
+    requests::{Preview, RebalancePlan, ServiceCounts, find_service},
     store::Store,
     types::{Service, ServiceSpec, Version},
 };
 
 use super::{Reader, Writer};
 use crate::clock::{SystemRandom, now};
-
-/// How long a plan follows rollouts. Its caller waits for ten seconds.
-const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Reader {
     pub(super) async fn services(&self) -> Result<Vec<Service>, ControlError> {
@@ -51,26 +45,6 @@ impl Writer {
             })
             .await?;
         self.stored(|store| store.service(&id).cloned())
-    }
-
-    pub(super) async fn plan_deployment(
-        &self,
-        deployment: Deployment,
-    ) -> Result<DeploymentPlan, ControlError> {
-        let author = self.author.clone();
-        let began = Instant::now();
-
-        let planned = self.reader.read_copy(move |store| {
-            let manager = dry_run::Manager {
-                author: &author,
-                now: now(),
-                check_write: &check_compatibility,
-                is_late: &|| began.elapsed() > PLAN_TIMEOUT,
-            };
-            let plan = dry_run::plan_deployment(store, &deployment, manager, &mut SystemRandom);
-            Ok(plan)
-        });
-        planned.await
     }
 
     pub(super) async fn update_service(

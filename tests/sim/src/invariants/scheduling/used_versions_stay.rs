@@ -119,7 +119,11 @@ fn references(store: &Store) -> impl Iterator<Item = (&'static str, FileKind, &F
     let specs = store.services().map(|it| ("a service", &it.spec.task));
     let previous = store.services().filter_map(|it| it.previous_spec.as_ref());
     let tasks = store.tasks().filter(|it| !it.status.state.is_terminal());
+    let released = store
+        .restorable_revisions()
+        .filter_map(|revision| revision.before.as_ref());
     let users = specs
+        .chain(released.map(|spec| ("a release", &spec.task)))
         .chain(previous.map(|spec| ("a rollback", &spec.task)))
         .chain(tasks.map(|task| ("a task", &task.spec)));
     users.flat_map(|(user, spec)| {

@@ -85,6 +85,7 @@ impl Dice {
             discoverable: self.one_in(4),
             health_unknown: self.one_in(4),
             stopping: self.one_in(2),
+            former_targets: Vec::new(),
             ipv6: (self.one_in(4)).then(|| Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 9, host)),
             has_net_admin: self.one_in(2),
         })

@@ -2,6 +2,7 @@
 
 pub(crate) mod local_images;
 pub(super) mod plan;
+pub(super) mod releases;
 
 use std::collections::BTreeMap;
 
@@ -104,8 +105,13 @@ pub(crate) async fn inspect(
     query: Query,
 ) -> HandlerResult {
     manager(&api).await?;
-    let service = api.control.service(&id).await?;
-    ok(&visible(&service, &query, &caller))
+    let (service, releases) =
+        tokio::join!(api.control.service(&id), releases::of_service(&api, &id));
+    let shown = visible(&service?, &query, &caller);
+    ok(&Service {
+        releases: releases?,
+        ..shown
+    })
 }
 
 /// The decision to roll back quotes the error of a task.
@@ -257,6 +263,7 @@ pub(crate) async fn update(
             given => given,
         };
         let mut spec = release::permitted(&caller, &current.spec, spec)?;
+        release::check_restore(&api, &caller, &current, &spec).await?;
         match local_images::pin_next(&api, &mut spec, &current).await? {
             Some(kept @ KeptImage::Outage(_)) if flag(&query, NEEDS_LOOKUP) => {
                 return Err(HttpError::new(503, kept.to_string()).into());

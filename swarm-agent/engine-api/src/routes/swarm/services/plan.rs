@@ -1,4 +1,4 @@
-//! `/swarm.v1/plan`. Each body becomes a specification as in the route that would get it, and the
+//! `/swarm.v1/plan`, and its application. Each body becomes a specification as in the route that would get it, and the
 //! leader does the rest. The role `release` gets the plan of the updates that it may make.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,8 @@ use swarm_api::{
     network::NetworkCreate,
     swarm::{
         extensions::plan::{
-            Plan, PlanAction, PlanKind, PlanRefusal, PlanRequest, PlanService, other_changes,
+            BoundDeployment, Plan, PlanAction, PlanKind, PlanRefusal, PlanRequest, PlanService,
+            other_changes,
         },
         secret_config::FileSpec,
         service_spec::{ResolvedNetworks, ServiceSpec},
@@ -44,19 +45,64 @@ pub(crate) async fn plan(
 ) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let request: PlanRequest = serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
+    match read(&api, &caller, &request, &BTreeMap::new()).await? {
+        Ok(planner) => ok(&planner.plan().await?),
+        Err(refusal) => refused(refusal),
+    }
+}
+
+pub(crate) async fn apply(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    let mut bound: BoundDeployment =
+        serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
+    bound.request.checks_only = false;
+
+    let deployment = match read(&api, &caller, &bound.request, &bound.registry_auth).await? {
+        Ok(planner) => planner.deployment,
+        Err(refusal) => return refused(refusal),
+    };
+    let applied = api
+        .control
+        .apply_deployment(&deployment, &bound.token)
+        .await?;
+    applied
+        .refusal
+        .map_or_else(|| ok(&Plan::default()), refused)
+}
+
+fn refused(refusal: PlanRefusal) -> HandlerResult {
+    ok(&Plan {
+        refusal: Some(refusal),
+        ..Plan::default()
+    })
+}
+
+/// Converts the bodies of a request. The inner error is one of the deployment.
+async fn read<'a>(
+    api: &'a Api,
+    caller: &'a Caller,
+    request: &PlanRequest,
+    registry_auth: &'a BTreeMap<String, String>,
+) -> Result<Result<Planner<'a>, PlanRefusal>, ApiError> {
     let others = [&request.networks, &request.secrets, &request.configs];
     let has_others = !request.remove.is_empty() || others.iter().any(|it| !it.is_empty());
     if has_others && caller.role != Role::Admin {
         let text = "the role release may only plan updates of its services";
         return Err(HttpError::new(403, text).into());
     }
-    lookup::manager(&api).await?;
+    lookup::manager(api).await?;
     let names: Vec<&str> = request.services.iter().map(|it| name(&it.spec)).collect();
     audit::named(&names.join(","));
+
     let services = api.control.services().await?.into_iter();
     let mut planner = Planner {
-        api: &api,
-        caller: &caller,
+        api,
+        caller,
+        registry_auth,
         services: (services.map(|it| (it.spec.annotations.name.clone(), it))).collect(),
         networks: ResolvedNetworks::new(),
         deployment: Deployment {
@@ -65,19 +111,16 @@ pub(crate) async fn plan(
             ..Deployment::default()
         },
     };
-    match planner.read(&request).await {
-        Ok(()) => ok(&planner.plan().await?),
+    match planner.read(request).await {
+        Ok(()) => Ok(Ok(planner)),
         // The caller's rights and the swarm's faults are not the deployment's.
         Err((_, _, error)) if matches!(error.0.status(), 403 | 500 | 502..) => Err(error),
-        Err((kind, body, error)) => ok(&Plan {
-            refusal: Some(PlanRefusal {
-                kind,
-                name: name(body).to_owned(),
-                message: error.0.to_string(),
-                field: None,
-            }),
-            ..Plan::default()
-        }),
+        Err((kind, body, error)) => Ok(Err(PlanRefusal {
+            kind,
+            name: name(body).to_owned(),
+            message: error.0.to_string(),
+            field: None,
+        })),
     }
 }
 
@@ -88,6 +131,8 @@ fn name(body: &Value) -> &str {
 struct Planner<'a> {
     api: &'a Api,
     caller: &'a Caller,
+    /// New credentials, by the names of services.
+    registry_auth: &'a BTreeMap<String, String>,
     /// Those that exist, by name.
     services: BTreeMap<String, Service>,
     networks: ResolvedNetworks,
@@ -145,15 +190,18 @@ impl Planner<'_> {
         self.networks = lookup::further_networks(api, &body, self.networks.clone()).await?;
         let sender = services::sender(&body, &self.networks, true);
         let mut spec = body.into_core(&self.networks)?;
+        let kept = current.map(|current| &current.spec.task.container.registry_auth);
+        let auth = self.registry_auth.get(&spec.annotations.name).or(kept);
+        spec.task.container.registry_auth = auth.cloned().unwrap_or_default();
+
         if let Some(current) = current {
             restrictions::carry_over(&current.spec, &mut spec, sender);
             release::check_service(caller, current, current.meta.version)?;
-            let auth = &current.spec.task.container.registry_auth;
-            spec.task.container.registry_auth.clone_from(auth);
             if rollback {
                 spec = current.rollback_spec().unwrap_or(&current.spec).clone();
             }
             spec = release::permitted(caller, &current.spec, spec)?;
+            release::check_restore(api, caller, current, &spec).await?;
         } else if caller.role != Role::Admin {
             return Err(HttpError::new(403, "the role release may not create a service").into());
         } else if rollback {
@@ -188,11 +236,6 @@ impl Planner<'_> {
             let warnings = services::warnings(self.api, &rest, Vec::new()).await?;
             step.warnings.splice(0..0, warnings.unwrap_or_default());
         }
-        Ok(Plan {
-            changed: plan.steps.iter().any(|it| it.action != PlanAction::Keep),
-            notes: Vec::from_iter(plan.note()),
-            steps: plan.steps,
-            refusal: plan.refusal,
-        })
+        Ok(plan.into())
     }
 }

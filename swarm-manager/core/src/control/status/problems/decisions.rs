@@ -8,7 +8,7 @@ use swarm_model::{
     requests::{Problem, ProblemKind},
     store::Store,
     time::Timestamp,
-    types::{Controller, Decision, Outcome, RunState, Service, UpdateState},
+    types::{Controller, Decision, Outcome, RunState, Service, TrialState, UpdateState},
 };
 
 use super::{GRACE, services::with_error_of};
@@ -22,7 +22,12 @@ pub(super) fn problems(store: &Store, service: &Service, now: Timestamp) -> Vec<
     let standing = service.standing_decisions();
     let standing = standing.filter_map(|it| of_standing(service, it, now));
     let runs = failed_run(store, service).or_else(|| missed_run(service));
-    let others = [runs, overdue_run(service, now), rolled_back(service)];
+    let others = [
+        runs,
+        overdue_run(service, now),
+        rolled_back(service),
+        late_canary(store, service, now),
+    ];
     standing.chain(others.into_iter().flatten()).collect()
 }
 
@@ -46,6 +51,8 @@ fn of_standing(service: &Service, decision: &Decision, now: Timestamp) -> Option
                 "the rollout is blocked",
             )
         }
+    } else if decision.is_by(Controller::Canary) {
+        problem(service, ProblemKind::RolloutBlocked, "its trial is blocked")
     } else if decision.is_by(Controller::Rebalance) {
         problem(
             service,
@@ -74,6 +81,24 @@ fn of_standing(service: &Service, decision: &Decision, now: Timestamp) -> Option
         since: decision.at,
         ..found.because(&decision.message)
     })
+}
+
+/// A canary that gets no node or no image. No old task makes room for it.
+fn late_canary(store: &Store, service: &Service, now: Timestamp) -> Option<Problem> {
+    let trial = service.trial?;
+    if trial.state != TrialState::Starting || now.since(trial.since) < GRACE {
+        return None;
+    }
+    let mut tasks = store.tasks_of_service(&service.id);
+    let canary =
+        tasks.find(|task| task.is_canary && task.is_wanted() && !task.status.err.is_empty())?;
+
+    let found = problem(
+        service,
+        ProblemKind::RolloutBlocked,
+        "its canary does not start",
+    );
+    Some(with_error_of(found, canary))
 }
 
 /// It goes by the job's status, because other decisions can follow a failure before the next run.

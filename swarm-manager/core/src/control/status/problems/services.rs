@@ -89,7 +89,7 @@ fn slots<'a>(store: &'a Store, service: &'a Service) -> Vec<Slot<'a>> {
     let run = service.job_status.map(|job| job.iteration);
     let mut slots = BTreeMap::<_, Slot<'_>>::new();
     for task in store.tasks_of_service(&service.id) {
-        let counts = task.desired_state != TaskState::Remove && !service.is_on_trial(&task.id);
+        let counts = task.desired_state != TaskState::Remove && !service.is_on_trial(task);
         if counts && task.job_iteration == run {
             let node = service.spec.mode.is_per_node().then_some(&task.node);
             slots.entry((task.slot, node)).or_default().push(task);

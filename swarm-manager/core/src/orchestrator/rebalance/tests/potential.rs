@@ -84,7 +84,7 @@ fn swarm(places: &[Place], shapes: &[Shape]) -> (Cluster, Vec<ServiceId>) {
 fn layout(cluster: &Cluster, services: &[ServiceId]) -> Layout {
     let of_service = |service| {
         let tasks = cluster.running(service).into_iter();
-        let tasks = tasks.filter(|task| !cluster.service(service).is_on_trial(&task.id));
+        let tasks = tasks.filter(|task| !cluster.service(service).is_on_trial(task));
         tasks
             .map(|task| NAMES.iter().position(|name| task.node == id(name)).unwrap())
             .collect()

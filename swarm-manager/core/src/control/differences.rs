@@ -1,5 +1,5 @@
-//! The differences of two specifications. Plans end up in the logs of pipelines, so they have values
-//! only for images, replicas, ports, resources, volumes and our own labels, and otherwise names.
+//! The differences of two specifications. Plans end up in the logs of pipelines, and every viewer reads
+//! the history. So they have values only for images, replicas, ports, resources, volumes and our own labels, and otherwise names.
 
 use alloc::{
     borrow::ToOwned as _,
@@ -17,15 +17,15 @@ use swarm_model::{
     },
 };
 
-use crate::orchestrator::changes::is_same;
+use crate::orchestrator::changes::{comparable, is_same};
 
 /// The digits of a digest that are shown.
 const SHORT_DIGEST: usize = "sha256:".len() + 12;
 
 /// A line for each change that it knows. `stores` are those before and after.
-pub(super) fn between(old: Option<&Service>, new: &Service, stores: [&Store; 2]) -> Vec<String> {
+pub(crate) fn between(old: Option<&Service>, new: &Service, stores: [&Store; 2]) -> Vec<String> {
     let Some(old) = old else {
-        return Vec::from([format!("image: {}", image(&new.spec))]);
+        return of_new(&new.spec);
     };
     let mut diff = Diff {
         specs: [&old.spec, &new.spec],
@@ -51,10 +51,7 @@ pub(super) fn between(old: Option<&Service>, new: &Service, stores: [&Store; 2])
     });
     diff.values("volume at", volumes);
     diff.names("mounts", mounts);
-    diff.names("environment", |spec| {
-        let entries = spec.task.container.env.iter();
-        (entries.map(|it| (it.split('=').next().unwrap_or(it), it))).collect()
-    });
+    diff.names("environment", environment);
     diff.names("secrets", |it| files(&it.task.container.secrets));
     diff.names("configs", |it| files(&it.task.container.configs));
     diff.names("networks", |spec| {
@@ -73,6 +70,74 @@ pub(super) fn between(old: Option<&Service>, new: &Service, stores: [&Store; 2])
         labels(&it.task.container.labels, false)
     });
     diff.lines
+}
+
+/// The image of a new service, and what reaches outside of it: its ports and its volumes.
+fn of_new(spec: &ServiceSpec) -> Vec<String> {
+    let mut lines = Vec::from([format!("image: {}", image(spec))]);
+    let ports = ports(spec);
+    lines.extend((!ports.is_empty()).then(|| format!("ports: {ports}")));
+
+    let named = volumes(spec)
+        .into_iter()
+        .filter(|(_, name)| !name.is_empty());
+    lines.extend(named.map(|(target, name)| format!("volume at {target}: {name}")));
+    lines
+}
+
+/// The parts of two specifications that differ, in a few words each. A new image is named.
+pub(crate) fn summary(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let specs = [old, new].map(comparable);
+    let [old, new] = &specs;
+    let mut parts = Vec::new();
+    if old.task.container.image != new.task.container.image {
+        parts.push(image(new));
+    }
+
+    let mut diff = Diff {
+        specs: [old, new],
+        lines: Vec::new(),
+    };
+    diff.names("secret", |spec| files(&spec.task.container.secrets));
+    diff.names("config", |spec| files(&spec.task.container.configs));
+    diff.names("env", environment);
+    parts.extend(diff.lines.iter().map(|line| line.replacen(':', "", 1)));
+
+    let [one, other] = [old, new].map(|spec| &spec.task.container);
+    let others = [
+        (
+            "command",
+            (&one.command, &one.args) != (&other.command, &other.args),
+        ),
+        ("health check", one.healthcheck != other.healthcheck),
+        ("mounts", one.mounts != other.mounts),
+        ("ports", old.endpoint != new.endpoint),
+        ("networks", old.task.networks != new.task.networks),
+        ("resources", old.task.resources != new.task.resources),
+        (
+            "constraints",
+            old.task.placement.constraints != new.task.placement.constraints,
+        ),
+        (
+            "labels",
+            [true, false].iter().any(|&ours| {
+                labels(&old.annotations.labels, ours) != labels(&new.annotations.labels, ours)
+            }),
+        ),
+    ];
+    let changed = others.into_iter().filter(|(_, differs)| *differs);
+    parts.extend(changed.map(|(name, _)| name.to_owned()));
+    if parts.is_empty() {
+        parts.push("other settings".to_owned());
+    }
+    parts
+}
+
+/// The environment variables by their names.
+fn environment(spec: &ServiceSpec) -> BTreeMap<&str, &String> {
+    let entries = spec.task.container.env.iter();
+    let named = entries.map(|entry| (entry.split('=').next().unwrap_or(entry), entry));
+    named.collect()
 }
 
 struct Diff<'s> {
@@ -167,7 +232,7 @@ fn amounts(resources: &Resources) -> String {
 }
 
 /// The names of the volumes by their targets.
-pub(super) fn volumes(spec: &ServiceSpec) -> BTreeMap<&str, &str> {
+pub(crate) fn volumes(spec: &ServiceSpec) -> BTreeMap<&str, &str> {
     let mounts = spec.task.container.mounts.iter();
     let named = mounts.filter_map(|mount| match &mount.kind {
         MountKind::Volume(volume) => Some((&*mount.target, &*volume.source)),

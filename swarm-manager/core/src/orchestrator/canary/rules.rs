@@ -1,0 +1,77 @@
+//! Which services and which updates can have canaries.
+
+use alloc::{format, string::String};
+
+use swarm_model::{
+    labels::{
+        update::{CANARY, Canaries, canaries},
+        volume,
+    },
+    types::{FailureAction, Service, ServiceMode, ServiceSpec},
+    volumes::{mounted, prototype},
+};
+
+/// The canaries of a service that can have some. An earlier release may have stored any label.
+pub(crate) fn canaries_of(spec: &ServiceSpec) -> Option<Canaries> {
+    let found = canaries(&spec.annotations.labels).ok()?;
+    found.filter(|_| check(spec).is_ok())
+}
+
+/// Refuses [`CANARY`] on a service whose releases cannot run side by side.
+pub(crate) fn check(spec: &ServiceSpec) -> Result<(), String> {
+    let labels = &spec.annotations.labels;
+    if canaries(labels)?.is_none() {
+        return Ok(());
+    }
+    let refuse = |reason: &str| Err(format!("label {CANARY}: {reason}"));
+    if !matches!(spec.mode, ServiceMode::Replicated { .. }) {
+        return refuse("only a replicated service can have canaries, not a job or a global one");
+    }
+    let action = spec.update.as_ref().map(|config| config.failure_action);
+    if action == Some(FailureAction::Continue) {
+        return refuse(
+            "the failure action continue would roll out a release whose canary has failed",
+        );
+    }
+
+    let service = Service {
+        spec: spec.clone(),
+        ..Service::default()
+    };
+    let has_many_writers = volume::has_many_writers(labels) == Some(true);
+    for mount in mounted(&prototype(&service, 1)) {
+        let name = &mount.name;
+        if mount.is_per_slot {
+            return refuse(&format!(
+                "a canary would share the volume {name} with the task of its slot"
+            ));
+        }
+        if mount.is_writable && !has_many_writers {
+            return refuse(&format!(
+                "a canary would write to the volume {name} beside the old tasks: if that is safe, add the label {}=many",
+                volume::WRITERS
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a trial of `new` beside tasks of `old`. Both share the service's ports and virtual IPs.
+pub(crate) fn check_trial(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), String> {
+    let ports = |spec: &ServiceSpec| {
+        let mut endpoint = spec.endpoint.clone().unwrap_or_default();
+        endpoint.ports.sort();
+        endpoint
+    };
+    let networks = |spec: &ServiceSpec| {
+        let mut networks = spec.task.networks.clone();
+        networks.sort_by(|one, other| one.network.cmp(&other.network));
+        (networks, spec.task.node_network)
+    };
+    if ports(old) == ports(new) && networks(old) == networks(new) {
+        return Ok(());
+    }
+    Err(format!(
+        "label {CANARY}: a canary cannot have other ports or networks than the old tasks. Make this change without the label"
+    ))
+}
