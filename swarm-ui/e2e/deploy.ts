@@ -147,6 +147,7 @@ export async function editsAnEnvironment(tab: Tab): Promise<void> {
   await tab.get("button", "Show plan").click();
   await shows(steps(tab), /update service blog_web.*replaces 2 tasks/);
   for (const part of ["environment:", "+NEW", "~GREETING", "-OLD"]) await shows(steps(tab), part);
+  await shows(dialog, "~ is changed");
   await hasNoMarkup(tab);
   await examine(tab, "dialog-environment");
   assert.deepEqual(await environmentOfWeb(), before);

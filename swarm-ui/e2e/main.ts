@@ -6,6 +6,7 @@ import * as decisions from "./decisions.ts";
 import * as deploy from "./deploy.ts";
 import * as operator from "./operator.ts";
 import { aUsedLinkGivesNoSession, aViewerChangesNothing } from "./refusals.ts";
+import * as releases from "./releases.ts";
 import { step } from "./step.ts";
 import { swarm, untilPrints } from "./swarm.ts";
 
@@ -47,6 +48,9 @@ try {
   await step(deploy.uploadsAChangedFile, deployer);
   await step(deploy.editsAnEnvironment, deployer);
   await step(deploy.editsTheLabelsOfANode, deployer);
+  await step(releases.isRefusedADeploymentThatWouldExceedItsPlan, deployer);
+  await step(releases.endsOneTrialAndPromotesAnother, deployer);
+  await step(releases.readsTheReleasesAndRollsBackAfterAPlan, deployer);
   await deployer.close();
   const releaser = await Tab.open(browser, await swarm("ui --role release --service blog_web"));
   await step(deploy.aLowerRoleIsOfferedNoneOfIt, releaser);

@@ -124,7 +124,7 @@ export async function scalesChangesTheImageAndRollsBack(tab: Tab): Promise<void>
   await shows(tab.get("region", "History"), /update completed/i);
   await examine(tab, "rollout");
 
-  await act(tab, "Roll back", "service rollback shop_web");
+  await act(tab, "Roll back", "service rollback --to 1 shop_web");
   await shows(tab.get("region", "History"), /rollback completed/i);
   assert.equal(await swarm(IMAGE_OF_WEB), "app:1");
   await openTab(tab, "Tasks");
@@ -193,7 +193,13 @@ export async function isToldThatTheAgentIsGone(tab: Tab): Promise<void> {
   await examine(tab, "overview-later");
   assert.deepEqual(tab.faults(), []);
   tab.tolerate(/^console: (Failed to load resource: (net::ERR_|.* 503 )|WebSocket connection to)/);
-  process.kill(Number(variable("AGENT_PID")), "SIGKILL");
+  const agent = Number(variable("AGENT_PID"));
+  process.kill(agent, "SIGSTOP");
+  try {
+    await shows(tab.get("banner"), "No reply");
+  } finally {
+    process.kill(agent, "SIGKILL");
+  }
   await shows(tab.get("status"), "Disconnected");
   await shows(tab.get("region", "Problems"), "shop_report");
   await examine(tab, "disconnected");

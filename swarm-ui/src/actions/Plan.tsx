@@ -5,7 +5,7 @@ import { useEffect, useRef } from "preact/hooks";
 import type { Plan, PlanStep } from "../api/types.ts";
 import type { Planning } from "../data/plan.ts";
 import { sentence } from "../model/format.ts";
-import { listedSteps, tally } from "../model/plan.ts";
+import { hasMarks, listedSteps, tally } from "../model/plan.ts";
 import type { Tone } from "../model/tone.ts";
 import { Notice } from "../ui/States.tsx";
 import { Badge } from "../ui/Status.tsx";
@@ -52,6 +52,15 @@ function Step({ step: { Action, Kind, Name, Summary, Details, Warnings: warnings
   );
 }
 
+export function Legend({ details }: { details: readonly string[] }): JSX.Element | null {
+  if (!hasMarks(details)) return null;
+  return (
+    <p class="muted">
+      <code>+</code> is added, <code>~</code> is changed, and <code>-</code> is removed. Values are not shown.
+    </p>
+  );
+}
+
 function Steps({ plan }: { plan: Plan }): JSX.Element {
   const steps = listedSteps(plan);
   return (
@@ -63,6 +72,7 @@ function Steps({ plan }: { plan: Plan }): JSX.Element {
           ))}
         </ul>
       )}
+      <Legend details={steps.flatMap((step) => step.Details)} />
       {plan.Notes.map((text) => (
         <p key={text} class="muted">
           {sentence(text)}

@@ -1,14 +1,15 @@
-// Scale a service, change its image, roll it back, restart it, run a job.
+// Scale a service, change its image, roll it back, restart it, run a job, promote its canaries.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
 import type { Service } from "../api/types.ts";
 import type { Loaded } from "../data/poll.ts";
-import { useHealth } from "../data/swarm.ts";
+import { useHealth, useReleases } from "../data/swarm.ts";
 import { type Change, command, isReplicas } from "../model/changes.ts";
 import { plural } from "../model/format.ts";
 import { isReference, shortImage } from "../model/image.ts";
+import { rollbackTarget } from "../model/release.ts";
 import { expectedTasks, imageOf, isJob, replicas, scaleOf } from "../model/service.ts";
 import { isTroubled } from "../model/tone.ts";
 import { Diff } from "../ui/Diff.tsx";
@@ -25,6 +26,8 @@ const NAMES = {
   rollback: "Roll back",
   run: "Run now",
   restart: "Restart",
+  promote: "Promote",
+  end: "End trial",
 } as const;
 
 type Kind = keyof typeof NAMES;
@@ -63,7 +66,45 @@ function Field({ kind, value, isValid: valid, onInput }: FieldProps): JSX.Elemen
   );
 }
 
+/** `text` is the content of the dialog's field. */
+function changeOf(kind: Kind, text: string, service: Service): Change {
+  switch (kind) {
+    case "scale":
+      return { kind, replicas: text };
+    case "image":
+      return { kind, image: text };
+    case "promote":
+      return { kind, release: service.Trial?.Release ?? 0 };
+    case "end":
+      return { kind: "rollback" };
+    case "rollback": {
+      const target = rollbackTarget(service.Releases);
+      return target ? { kind: "restore", release: target.Number } : { kind };
+    }
+    default:
+      return { kind };
+  }
+}
+
 function Consequence({ service, change }: { service: Service; change: Change }): JSX.Element {
+  if (change.kind === "promote") {
+    return <p>The canaries stay, and the other tasks are replaced with release {change.release} as in an update.</p>;
+  }
+  if (change.kind === "restore") {
+    const later = service.Releases?.filter((release) => release.Number > change.release) ?? [];
+    return (
+      <>
+        <p>Release {change.release} comes back, which is the last one that has worked. This undoes:</p>
+        <ul aria-label="Undone releases">
+          {later.map((release) => (
+            <li key={release.Number}>
+              Release {release.Number}: <code>{release.Changes.map(({ Summary }) => Summary).join(", ")}</code>
+            </li>
+          ))}
+        </ul>
+      </>
+    );
+  }
   if (change.kind === "rollback") {
     return (
       <>
@@ -133,8 +174,7 @@ function ChangeDialog({ service, kind, action, onClose }: DialogProps): JSX.Elem
       (error) => setShown({ error: ApiError.from(error) }),
     );
   }, [service.ID]);
-  const change: Change =
-    kind === "scale" ? { kind, replicas: text } : kind === "image" ? { kind, image: text } : { kind };
+  const change = changeOf(kind, text, shown.data ?? service);
   const run = async (): Promise<string[]> => {
     try {
       return shown.data ? await changeService(shown.data, change) : [];
@@ -147,7 +187,11 @@ function ChangeDialog({ service, kind, action, onClose }: DialogProps): JSX.Elem
     }
   };
   const name = service.Spec.Name;
-  const titles: Partial<Record<Kind, string>> = { image: `Change the image of ${name}`, run: `Run ${name} now` };
+  const titles: Partial<Record<Kind, string>> = {
+    image: `Change the image of ${name}`,
+    run: `Run ${name} now`,
+    end: `End the trial of ${name}`,
+  };
   return (
     <Confirm
       name={action}
@@ -176,7 +220,29 @@ function ChangeDialog({ service, kind, action, onClose }: DialogProps): JSX.Elem
   );
 }
 
+export function TrialActions({ service }: { service: Service }): JSX.Element {
+  const [open, setOpen] = useState<Kind>();
+  const button = (kind: Kind, icon: IconName, obstacle?: string): JSX.Element => (
+    <ActionButton
+      name={NAMES[kind]}
+      icon={icon}
+      ability="release"
+      serviceId={service.ID}
+      obstacle={obstacle}
+      onClick={() => setOpen(kind)}
+    />
+  );
+  return (
+    <>
+      {button("promote", "check", service.Trial?.State === "running" ? undefined : "Not all canaries run.")}
+      {button("end", "undo")}
+      {open && <ChangeDialog service={service} kind={open} action={NAMES[open]} onClose={() => setOpen(undefined)} />}
+    </>
+  );
+}
+
 export function ServiceActions({ service }: { service: Service }): JSX.Element {
+  const hasWayBack = rollbackTarget(useReleases({ service: service.ID }).data) ?? service.PreviousSpec;
   const [open, setOpen] = useState<{ kind: Kind; action: string }>();
   const isFailing = isTroubled(useHealth()(service)) && replicas(service).running < expectedTasks(service);
   const nameOf = (it: Kind): string => (it === "restart" && isFailing ? "Try again" : NAMES[it]);
@@ -197,7 +263,7 @@ export function ServiceActions({ service }: { service: Service }): JSX.Element {
       {button("scale", "scale", isGlobal ? "A global service has one task on each node." : undefined)}
       {button("image", "image")}
       <EnvironmentAction service={service} />
-      {button("rollback", "undo", service.PreviousSpec ? undefined : "The service has no previous specification.")}
+      {button("rollback", "undo", hasWayBack ? undefined : "The service has no previous specification.")}
       {service.Spec.Mode.Replicated && <RebalanceAction service={service} />}
       {open && <ChangeDialog service={service} {...open} onClose={() => setOpen(undefined)} />}
     </>

@@ -7,6 +7,7 @@ import type {
   Plan,
   PlanReply,
   RebalancePlan,
+  RollbackRequest,
   Service,
   ServiceSpec,
   Session,
@@ -17,6 +18,7 @@ import type {
 import { invalidate } from "../data/poll.ts";
 import { type Change, isUnchanged, update } from "../model/changes.ts";
 import { withTag } from "../model/image.ts";
+import { RELEASES } from "../model/release.ts";
 import { seesWhole } from "../model/roles.ts";
 
 /** Plans and deployments wait for registries, which can take minutes. */
@@ -57,7 +59,7 @@ export async function changeService(shown: Service, change: Change): Promise<str
   const request = update(now, change, found);
   const path = `/services/${now.ID}/update${query(request.query)}`;
   const reply = await post<{ Warnings?: string[] | null } | null>(path, request.spec);
-  invalidate("/services", "/tasks");
+  invalidate("/services", "/tasks", RELEASES);
   return [...(reply?.Warnings ?? []), ...(image && !found ? [unpinned(image)] : [])];
 }
 
@@ -96,10 +98,24 @@ export function planStack(stack: StackRequest): Promise<PlanReply> {
   return postPlanned("/swarm.v1/stacks/plan", stack);
 }
 
-export async function deployStack(stack: StackRequest): Promise<StackReply> {
+/** Posts a request that does exactly what the plan has shown, or is refused. */
+async function postBound<T>(path: string, request: object, { Token }: Plan): Promise<T> {
   try {
-    return await postPlanned("/swarm.v1/stacks/deploy", stack);
+    return await postPlanned(path, { ...request, Token });
   } finally {
-    invalidate("/services", "/tasks", "/networks");
+    invalidate("/services", "/tasks", "/networks", RELEASES);
   }
+}
+
+export function deployStack(stack: StackRequest, plan: Plan): Promise<StackReply> {
+  return postBound("/swarm.v1/stacks/deploy", stack, plan);
+}
+
+export async function planRollback(request: RollbackRequest): Promise<PlanReply> {
+  return { Plan: await postPlanned<Plan>(`${RELEASES}/rollback`, { ...request, DryRun: true }), Warnings: [] };
+}
+
+export async function rollBackStack(request: RollbackRequest, plan: Plan): Promise<void> {
+  const { Refusal } = await postBound<Plan>(`${RELEASES}/rollback`, request, plan);
+  if (Refusal) throw new ApiError(409, Refusal.Message);
 }

@@ -109,6 +109,32 @@ export interface Plan {
   /** Caveats about the whole plan. */
   Notes: string[];
   Refusal: { Kind: string; Name: string; Message: string } | null;
+  /** With it, a deployment or rollback does exactly this or is refused. */
+  Token?: string;
+  /** The release to which a rollback returns. */
+  Restores?: number;
+}
+
+export interface Release {
+  Number: number;
+  Time: string;
+  Author: string;
+  Outcome: string;
+  Restores?: number;
+  RollbackTarget?: boolean;
+  Changes: { Service: string; Summary: string; Details: string[] }[];
+}
+
+export interface RollbackRequest {
+  Stack: string;
+  To?: number;
+  Prune: boolean;
+}
+
+export interface Trial {
+  State: "waiting" | "starting" | "running" | "failed" | "promoted";
+  Since: string;
+  Release: number;
 }
 
 export interface StackRequest {
@@ -141,6 +167,9 @@ export interface Service extends Stored {
   SleepStatus?: { State: string; Since?: string; WokenAt?: string; WokenBy?: string };
   CronStatus?: { NextRun?: string; Delayed?: boolean; LastRun?: CronRun; LastSuccess?: string; UpdatedAt?: string };
   JobStatus?: { JobIteration: { Index?: number } };
+  Trial?: Trial;
+  /** The newest is first. The list of services has none. */
+  Releases?: Release[];
 }
 
 export interface Task extends Stored {
@@ -149,6 +178,7 @@ export interface Task extends Stored {
   Slot?: number;
   JobIteration?: { Index?: number };
   NodeID?: string;
+  Canary?: boolean;
   DesiredState: string;
   Status: {
     Timestamp: string;

@@ -5,6 +5,7 @@ import { lineReader } from "../api/lines.ts";
 import { stream } from "../api/socket.ts";
 import type { SwarmEvent } from "../api/types.ts";
 import { isNotable, latest } from "../model/events.ts";
+import { RELEASES } from "../model/release.ts";
 import { Cell } from "./cell.ts";
 import { invalidate, type Loaded } from "./poll.ts";
 import { login, refreshSession } from "./session.ts";
@@ -19,7 +20,7 @@ const TYPES = ["service", "node", "network", "volume", "swarm", "secret", "confi
 const PROBLEMS = "/swarm.v1/problems";
 const AFFECTED: Record<string, string[]> = {
   task: ["/tasks", "/services", PROBLEMS],
-  service: ["/tasks", "/services", PROBLEMS],
+  service: ["/tasks", "/services", PROBLEMS, RELEASES],
   node: ["/nodes", "/services", PROBLEMS],
   network: ["/networks"],
   secret: ["/secrets", PROBLEMS],

@@ -16,6 +16,9 @@ const KEEP_MS = 30_000;
 const MIN_PAUSE_MS = 600;
 const RETRY_MS = 3000;
 
+/** Whether the agent has left the last request without a reply. Its streams stay open and quiet when it hangs. */
+export const isSilent = new Cell(false);
+
 type Parse = (text: string) => unknown;
 
 class Poll {
@@ -78,6 +81,8 @@ class Poll {
       const error = ApiError.from(failure);
       this.cell.set({ data: error.status === 404 ? undefined : this.cell.value.data, error });
     }
+    const hasNoReply = this.cell.value.error?.status === 0;
+    if (hasNoReply !== isSilent.value) isSilent.set(hasNoReply);
     this.#isBusy = false;
     this.#endedAt = performance.now();
     this.#tookMs = this.#endedAt - began;

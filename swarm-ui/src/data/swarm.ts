@@ -7,6 +7,7 @@ import type {
   Info,
   Network,
   Problems,
+  Release,
   Service,
   Stats,
   StoredFile,
@@ -16,6 +17,7 @@ import type {
 } from "../api/types.ts";
 import type { FileKind } from "../model/files.ts";
 import { nodeState } from "../model/node.ts";
+import { RELEASES } from "../model/release.ts";
 import { type Ability, refusal } from "../model/roles.ts";
 import { health } from "../model/service.ts";
 import type { State } from "../model/tone.ts";
@@ -72,6 +74,11 @@ export function useNodeState(): (node: SwarmNode) => State {
 
 export function useStats(wanted: { services?: string; nodes?: string; tasks?: boolean } | null): Loaded<Stats> {
   return usePermitted("usage", wanted && `/swarm.v1/stats${query(wanted)}`, 3000);
+}
+
+/** The newest is first. */
+export function useReleases(wanted: { stack: string } | { service: string }): Loaded<Release[]> {
+  return usePermitted("history", `${RELEASES}${query(wanted)}`, 5000);
 }
 
 export function useContainers(): Loaded<Containers> {

@@ -10,6 +10,7 @@ export type Change =
   | { kind: "image"; image: string }
   | { kind: "environment"; before: readonly string[]; after: readonly string[] }
   | { kind: "rollback" }
+  | { kind: "restore" | "promote"; release: number }
   | { kind: "run" | "restart" };
 
 export interface Update {
@@ -37,6 +38,10 @@ export function command(name: string, change: Change): string {
     }
     case "rollback":
       return commandLine("service", "rollback", name);
+    case "restore":
+      return commandLine("service", "rollback", "--to", String(change.release), name);
+    case "promote":
+      return commandLine("service", "promote", name);
     case "run":
     case "restart":
       return commandLine("service", "update", "--force", name);
@@ -88,6 +93,11 @@ export function update({ Spec, Version }: Service, change: Change, found?: Distr
       return { query: { version }, spec: withEnvironment(Spec, change.after) };
     case "rollback":
       return { query: { version, rollback: "previous" }, spec: Spec };
+    case "restore":
+    case "promote": {
+      const Labels = { ...Spec.Labels, [`swarm.update.${change.kind}`]: String(change.release) };
+      return { query: { version }, spec: { ...Spec, Labels } };
+    }
     case "run":
     case "restart":
       return { query: { version }, spec: forced(Spec) };

@@ -22,6 +22,11 @@ export function tally(plan: Plan): string {
     .join(", ");
 }
 
+/** Whether a detail names what is added, changed or removed, with the marks `+`, `~` and `-`. */
+export function hasMarks(details: readonly string[]): boolean {
+  return details.some((line) => /^[a-z ]+: [+~-]\S/.test(line));
+}
+
 /** The names of the services that a plan creates or updates. */
 export function rolledOut({ Steps }: Plan): string[] {
   return Steps.filter((it) => it.Kind === "service" && ["create", "update"].includes(it.Action)).map((it) => it.Name);

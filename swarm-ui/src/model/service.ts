@@ -2,6 +2,7 @@
 
 import type { Port, Problem, Service, ServiceSpec } from "../api/types.ts";
 import { cronState, hold } from "./decisions.ts";
+import { trialState } from "./release.ts";
 import { isTroubled, type State } from "./tone.ts";
 
 const STACK_LABEL = "com.docker.stack.namespace";
@@ -60,7 +61,8 @@ const UPDATES: Record<string, State> = {
 
 /** A cron job has an update status only so that Docker's client does not wait for its tasks. */
 export function updateState(service: Service): State | undefined {
-  return hold(service) ?? (service.CronStatus ? undefined : UPDATES[service.UpdateStatus?.State ?? ""]);
+  const recorded = service.CronStatus ? undefined : UPDATES[service.UpdateStatus?.State ?? ""];
+  return trialState(service) ?? hold(service) ?? recorded;
 }
 
 const STARTING: State = { tone: "busy", label: "Starting" };

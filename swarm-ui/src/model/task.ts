@@ -111,7 +111,7 @@ export function progress(
   upToDate: ReadonlySet<string>,
   desired: number,
 ): (State & { count: number })[] {
-  const running = tasks.filter((it) => isRunning(it) && isWanted(it));
+  const running = tasks.filter((it) => isRunning(it) && isWanted(it) && !it.Canary);
   const fresh = running.filter((it) => upToDate.has(it.ID)).length;
   return [
     { tone: "ok", label: "up to date", count: fresh },

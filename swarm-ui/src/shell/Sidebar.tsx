@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
 import { useCell } from "../data/cell.ts";
 import { connection } from "../data/events.ts";
+import { isSilent } from "../data/poll.ts";
 import { logOut, useSession } from "../data/session.ts";
 import { useInfo, useProblems } from "../data/swarm.ts";
 import { toggleTheme, useTheme } from "../data/theme.ts";
@@ -14,7 +15,12 @@ import { Icon, type IconName } from "../ui/Icon.tsx";
 import { Logo } from "./Login.tsx";
 import { SECTIONS } from "./sections.ts";
 
-const LINKS = { connecting: ["idle", "Connecting"], live: ["ok", "Live"], lost: ["bad", "Offline"] } as const;
+const LINKS = {
+  connecting: ["idle", "Connecting"],
+  live: ["ok", "Live"],
+  silent: ["warn", "No reply"],
+  lost: ["bad", "Offline"],
+} as const;
 
 function Tool({ icon, label, onClick }: { icon: IconName; label: string; onClick: () => void }): JSX.Element {
   return (
@@ -45,7 +51,8 @@ export function Sidebar({ onOpen }: { onOpen: (overlay: "search" | "help") => vo
   const section = useRoute().path[0] ?? "";
   const session = useSession();
   const info = useInfo().data;
-  const [tone, link] = LINKS[useCell(connection).state];
+  const { state } = useCell(connection);
+  const [tone, link] = LINKS[useCell(isSilent) && state === "live" ? "silent" : state];
   const isDark = useTheme() === "dark";
   const [failure, setFailure] = useState<string>();
   const leave = (): Promise<void> => logOut().catch((error) => setFailure(ApiError.from(error).message));

@@ -36,10 +36,12 @@ function Steps({ stack }: { stack: string }): JSX.Element {
   const canDeploy = isApproved(planning) && !isSending;
   const deploy = async (): Promise<void> => {
     if (!canDeploy || !planning.reply) return;
-    const [request, changed] = [requestOf(draft), rolledOut(planning.reply.Plan)];
+    const request = requestOf(draft);
+    const plan = planning.reply.Plan;
     setOutcome({ state: "sending" });
     try {
-      setOutcome({ state: "done", deployment: { stack: request.Name, changed, reply: await deployStack(request) } });
+      const reply = await deployStack(request, plan);
+      setOutcome({ state: "done", deployment: { stack: request.Name, changed: rolledOut(plan), reply } });
     } catch (failure) {
       const { status, message } = ApiError.from(failure);
       const doubt = status === 0 ? "\nThe stack may have been deployed all the same." : "";

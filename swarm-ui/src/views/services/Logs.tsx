@@ -3,8 +3,9 @@
 import type { JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Task } from "../../api/types.ts";
+import { useCell } from "../../data/cell.ts";
 import { type Log, useLog } from "../../data/logs.ts";
-import type { Loaded } from "../../data/poll.ts";
+import { isSilent, type Loaded } from "../../data/poll.ts";
 import { useSession } from "../../data/session.ts";
 import { clock, plural, sentence } from "../../model/format.ts";
 import { asFile, KEPT_LINES, type LogLine, pattern } from "../../model/logs.ts";
@@ -59,8 +60,10 @@ function Line({ line, source, wanted }: { line: LogLine; source: Source; wanted?
 }
 
 function State({ log: { state, error }, isPaused }: { log: Log; isPaused: boolean }): JSX.Element {
+  const hasNoReply = useCell(isSilent);
   if (error) return <Status tone="bad">Interrupted</Status>;
   if (state === "ended") return <Status tone="idle">Ended</Status>;
+  if (hasNoReply) return <Status tone="warn">No reply</Status>;
   if (isPaused) return <Status tone="idle">Paused</Status>;
   return state === "live" ? <Status tone="ok">Live</Status> : <Status tone="busy">Connecting</Status>;
 }

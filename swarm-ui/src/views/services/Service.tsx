@@ -27,6 +27,7 @@ import { Logs } from "./Logs.tsx";
 import { Rollout, Specification } from "./Rollout.tsx";
 import { TasksCard } from "./Tasks.tsx";
 import { Terminal } from "./Terminal.tsx";
+import { TrialCard } from "./Trial.tsx";
 
 const Connections = lazy("the traffic", async () => (await import("../../map/Connections.tsx")).Connections);
 
@@ -156,6 +157,7 @@ export function ServiceView({ name, tab = "" }: { name: string; tab?: string }):
       </PageHeader>
       <ProblemsOf ids={[service.ID]} />
       <HoldNotice service={service} />
+      <TrialCard service={service} />
       <Tabs label="Service" current={tab} tabs={tabs} />
       <Tab key={service.ID} service={service} tab={tab} />
     </>

@@ -23,6 +23,8 @@ import { ImageName, Nothing } from "../parts/links.tsx";
 import { Missing } from "../parts/Missing.tsx";
 import { ProblemsOf } from "../parts/Problems.tsx";
 import { StatsWarning, usageColumns } from "../parts/Usage.tsx";
+import { ReleasesCard } from "./Releases.tsx";
+import { TrialCard } from "./Trial.tsx";
 
 function Name({ service }: { service: Service }): JSX.Element {
   const { Name: name, Mode: mode } = service.Spec;
@@ -202,9 +204,13 @@ export function StackView({ name }: { name: string }): JSX.Element {
         </a>
       </PageHeader>
       <ProblemsOf ids={services.map((it) => it.ID)} />
+      {services.map((service) => (
+        <TrialCard key={service.ID} service={service} />
+      ))}
       <Card flush>
         <ServiceTable services={services} />
       </Card>
+      <ReleasesCard key={name} stack={name} />
     </>
   );
 }

@@ -11,7 +11,7 @@ import { href, setQuery, useRoute } from "../../router.ts";
 import { Segmented } from "../../ui/Controls.tsx";
 import { Card } from "../../ui/Page.tsx";
 import { Await, Empty } from "../../ui/States.tsx";
-import { Status } from "../../ui/Status.tsx";
+import { Badge, Status } from "../../ui/Status.tsx";
 import { type Column, Table } from "../../ui/Table.tsx";
 import { Ago } from "../../ui/Time.tsx";
 import { ImageName, NodeLink, useTaskName } from "../parts/links.tsx";
@@ -34,9 +34,12 @@ const NAME: Column<Row> = {
   title: "Task",
   sort: (it) => it.name,
   cell: ({ task, name }) => (
-    <a class="name" href={href.task(task.ID)}>
-      {name}
-    </a>
+    <span class="inline">
+      <a class="name" href={href.task(task.ID)}>
+        {name}
+      </a>
+      {task.Canary && <Badge>canary</Badge>}
+    </span>
   ),
 };
 const STATE: Column<Row> = {
