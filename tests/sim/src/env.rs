@@ -107,6 +107,8 @@ pub enum Feature {
     StartOrder,
     /// Tasks that move to nodes that have returned.
     Rebalancing,
+    /// Broken releases, canaries and rollbacks.
+    Releases,
     /// All commands together, with default settings.
     Mixed,
 }

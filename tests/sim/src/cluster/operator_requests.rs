@@ -1,4 +1,4 @@
-//! The requests that only the mixed scenario sends: changes with an author, and a restore.
+//! The operators' changes with an author, and the restore of the mixed scenario.
 
 use std::sync::Arc;
 
@@ -6,10 +6,11 @@ use swarm_manager_core::control;
 use swarm_model::{
     error::ControlError,
     id::NodeId,
+    labels::update,
     requests::find_service,
     store::{Change, Kind, Object, Store, Transaction},
     time::Timestamp,
-    types::ServiceSpec,
+    types::{Service, ServiceMode, ServiceSpec},
 };
 
 use crate::invariants::promises::RESTORE;
@@ -23,6 +24,11 @@ pub(crate) enum Edit {
     AddVariable(String),
     Force,
     RollBack,
+    Scale(u64),
+    /// `service promote`.
+    Promote,
+    /// Returns to the last release that has worked.
+    Restore,
 }
 
 impl Edit {
@@ -34,13 +40,18 @@ impl Edit {
         now: Timestamp,
     ) -> Result<Transaction, ControlError> {
         let service = find_service(store, service)?;
-        let mut spec = service.spec.clone();
-        self.apply(&mut spec);
+        let spec = self.edited(store, service, now);
         let (version, rollback) = (service.meta.version, matches!(self, Self::RollBack));
         control::update_service(store, &service.id, version, spec, rollback, author, now)
     }
 
-    fn apply(&self, spec: &mut ServiceSpec) {
+    /// A command without a release names 0, which the leader refuses.
+    fn edited(&self, store: &Store, service: &Service, now: Timestamp) -> ServiceSpec {
+        let mut spec = service.spec.clone();
+        let mut command = |label: &str, release: Option<u64>| {
+            let labels = &mut spec.annotations.labels;
+            labels.insert(label.to_owned(), release.unwrap_or(0).to_string());
+        };
         match self {
             Self::Release(image, labels) => {
                 image.clone_into(&mut spec.task.container.image);
@@ -52,7 +63,19 @@ impl Edit {
             Self::AddVariable(text) => spec.task.container.env.push(text.clone()),
             Self::Force => spec.task.force_update += 1,
             Self::RollBack => {}
+            Self::Scale(replicas) => {
+                spec.mode = ServiceMode::Replicated {
+                    replicas: *replicas,
+                }
+            }
+            Self::Promote => command(update::PROMOTE, service.trial.map(|trial| trial.release)),
+            Self::Restore => {
+                let mut history = control::service_history(store, service, now).into_iter();
+                let target = history.find(|release| release.is_target);
+                command(update::RESTORE, target.map(|release| release.number));
+            }
         }
+        spec
     }
 }
 
@@ -83,7 +106,12 @@ impl Backup {
         let returns = |it: &Object| {
             matches!(
                 it.id().kind(),
-                Kind::Service | Kind::Task | Kind::File(_) | Kind::Volume
+                Kind::Service
+                    | Kind::Task
+                    | Kind::File(_)
+                    | Kind::Volume
+                    | Kind::Release
+                    | Kind::Revision
             )
         };
         let later = store.objects().filter(returns).map(|it| it.id());

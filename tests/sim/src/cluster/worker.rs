@@ -16,7 +16,7 @@ use crate::{
         image_volume, ingress::Ingress, sickness::Sickness, sleep::Sleepers, volumes::Volumes,
     },
     env::Env,
-    invariants::promises::changes::MISSING,
+    invariants::{promises::changes::MISSING, scheduling::releases_do_no_harm::BROKEN},
 };
 
 /// Chance per tick, in thousandths, that a slow action of a task has ended.
@@ -171,6 +171,10 @@ impl Worker {
                 Action::Prepare if container.image.contains(MISSING) => {
                     let missing = Condition::new(ConditionKind::NoImage, "No such image");
                     Outcome::Failed(missing.caused_by(Culprit::Image))
+                }
+                Action::Start if container.image.contains(BROKEN) => {
+                    let failure = Condition::new(ConditionKind::StartFailed, "exec format error");
+                    Outcome::Failed(failure.caused_by(Culprit::Image))
                 }
                 Action::Wait if chaos && env.chance(DIES) => Outcome::Exited { code: 1 },
                 Action::Wait if ends(&task) && env.chance(SUCCEEDS) => Outcome::Exited { code: 0 },

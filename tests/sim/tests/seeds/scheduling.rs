@@ -74,6 +74,16 @@ fn tasks_move_one_at_a_time_start_first_without_data_and_come_to_rest_in_balance
 }
 
 #[test]
+fn a_broken_release_costs_only_its_first_batch_and_only_canaries_precede_a_promotion() {
+    let cases = [
+        ("replicas lost to a first batch", 2),
+        ("promotions", 1),
+        ("rollbacks through the history", 4),
+    ];
+    assert_holds(Feature::Releases, &cases);
+}
+
+#[test]
 fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change() {
     let mut exercised = BTreeMap::<_, u64>::new();
     for seed in MIXED_GATE_SEEDS {

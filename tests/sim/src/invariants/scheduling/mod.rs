@@ -3,6 +3,7 @@
 
 mod commit;
 pub(crate) mod moves_lose_nothing;
+pub(crate) mod releases_do_no_harm;
 pub(crate) mod rollouts_wait;
 pub(crate) mod runs_happen_once;
 pub(crate) mod used_versions_stay;
@@ -14,7 +15,7 @@ use swarm_model::store::{Event, Store, Transaction};
 use self::commit::{Commit, Outages};
 use crate::{
     env::{Env, Feature},
-    invariants::promises::Promises,
+    invariants::promises::{Promises, RESTORE},
 };
 
 /// How often each case has happened that an invariant is about.
@@ -29,6 +30,7 @@ pub(crate) struct Scheduling {
     pub(crate) runs: runs_happen_once::Runs,
     rollouts: rollouts_wait::Rollouts,
     pub(crate) moves: moves_lose_nothing::TaskMoves,
+    releases: releases_do_no_harm::Releases,
     pub(crate) promises: Promises,
     outages: Outages,
     pub(crate) exercised: Exercised,
@@ -60,7 +62,14 @@ impl Scheduling {
             Feature::Cron => self.runs.check(commit, &mut count),
             Feature::StartOrder => self.rollouts.check(commit, &mut count),
             Feature::Rebalancing => self.moves.check(commit, &mut count),
-            Feature::Mixed => (self.promises).check(store, events, transaction, &mut count),
+            Feature::Releases => self.releases.check(store, &mut count),
+            Feature::Mixed => {
+                if transaction.author == RESTORE {
+                    self.releases.forget_slots();
+                }
+                self.releases.check(store, &mut count)?;
+                (self.promises).check(store, events, transaction, &mut count)
+            }
         }
     }
 }

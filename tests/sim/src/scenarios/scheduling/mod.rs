@@ -5,6 +5,7 @@ mod cron;
 mod mixed;
 mod operator;
 mod rebalancing;
+mod releases;
 pub(crate) mod stacks;
 mod start_order;
 mod versions;
@@ -37,6 +38,7 @@ pub(super) async fn whole_life(
         Feature::Cron => cron::run(cluster, seed).await?,
         Feature::StartOrder => start_order::run(cluster).await?,
         Feature::Rebalancing => rebalancing::run(cluster).await?,
+        Feature::Releases => releases::run(cluster).await?,
         Feature::Mixed => mixed::run(cluster).await?,
     }
     chaos::come_to_rest(cluster).await

@@ -29,6 +29,7 @@ use swarm_model::{
 
 use super::{
     operator::{poll, recovered},
+    releases,
     stacks::deployment::Deployment,
 };
 use crate::{
@@ -55,6 +56,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     stack::set_ingress_address(cluster).await?;
     Box::pin(sleeper::deploy(cluster)).await?;
     Box::pin(stack::deploy(cluster)).await?;
+    Box::pin(releases::deploy(cluster)).await?;
     recovered(cluster).await?;
     if cluster.managers().len() == 1 {
         faults::promote_behind_slow_link(cluster).await?;
@@ -62,6 +64,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     let ordinary = ordinary::deploy(cluster).await?;
 
     cause_faults(cluster, ordinary.clone()).await?;
+    Box::pin(releases::repair(cluster)).await?;
     check_prunes(cluster)?;
     check_problems(cluster).await?;
     let (recovery, choices) = (recover(cluster, ordinary), remedies::choose_copies(cluster));
@@ -80,7 +83,10 @@ async fn cause_faults(cluster: &Arc<Cluster>, ordinary: Deployment) -> Result<()
         start(faults::run(Arc::clone(cluster))),
         start(sick_hosts::run(Arc::clone(cluster))),
     ];
-    let operator = vec![start(commands::run(Arc::clone(cluster), ordinary))];
+    let operator = vec![
+        start(commands::run(Arc::clone(cluster), ordinary)),
+        start(releases::operate(Arc::clone(cluster))),
+    ];
     spawn(sleeper::run(Arc::clone(cluster)));
 
     let lasts = cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
