@@ -11,6 +11,8 @@ services:
       - --providers.swarm.exposedbydefault=false
       - --providers.swarm.network=edge
       - --providers.swarm.refreshseconds=5
+      # Each request gets a connection of its own. Otherwise new replicas and canaries would get none.
+      - --serverstransport.maxidleconnsperhost=-1
       - --entrypoints.http.address=:80
       - --entrypoints.http.http.redirections.entrypoint.to=https
       - --entrypoints.https.address=:443
@@ -18,6 +20,9 @@ services:
       - --certificatesresolvers.acme.acme.tlschallenge=true
       - --certificatesresolvers.acme.acme.storage=/acme/acme.json
       - --certificatesresolvers.acme.acme.caserver=${ACME_SERVER:-https://acme-v02.api.letsencrypt.org/directory}
+    # Without this, closed connections would use up the ports under load.
+    sysctls:
+      net.ipv4.tcp_tw_reuse: "1"
     ports:
       - "80:80"
       - "443:443"
@@ -40,6 +45,8 @@ services:
     deploy:
       replicas: 2
       update_config:
+        order: start-first
+      rollback_config:
         order: start-first
       labels:
         traefik.enable: "true"

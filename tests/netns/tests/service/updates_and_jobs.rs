@@ -1,7 +1,10 @@
 //! What a service does over time: it is updated to a version that does not work, and it runs to its
 //! end as a job.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    net::{Ipv4Addr, TcpStream},
+};
 
 use swarm_testkit::{lab::Host, wait};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
@@ -171,4 +174,38 @@ fn a_prune_spares_the_container_that_an_update_has_prepared() {
     );
     let pruned = swarm.run("container prune --force").unwrap();
     assert!(pruned.contains(&old.container), "{pruned}");
+}
+
+#[test]
+fn old_tasks_serve_at_their_own_target_port_until_they_are_replaced() {
+    let swarm = Swarm::up(2).unwrap();
+    let host = swarm.manager();
+    let image = swarm.lab.web_image();
+    let flags = "service create --name=web --replicas=2 --update-order=start-first \
+                 --update-monitor=1s --stop-signal=KILL --env=PORT=80 --publish=8080:80";
+    let mut words: Vec<&str> = flags.split_whitespace().collect();
+    words.extend([&image, "sh", "-c", "exec httpd -f -p $PORT -h /"]);
+    host.swarm(&words).unwrap();
+    let assert_serves = || {
+        let outside = swarm.lab.client();
+        let inside = host.netns();
+        let others = swarm.lab.hosts().iter().map(|host| (&outside, host.ip()));
+        for (client, to) in others.chain([(inside, host.ip()), (inside, Ipv4Addr::LOCALHOST)]) {
+            for _ in 0..20 {
+                let connect = || {
+                    Ok(TcpStream::connect_timeout(
+                        &(to, 8080).into(),
+                        CONVERGE_TIMEOUT,
+                    )?)
+                };
+                client.run(connect).unwrap();
+            }
+        }
+    };
+
+    let update = "service update --publish-rm=80 --publish-add=8080:81 --env-add=PORT=none web";
+    swarm.run(update).unwrap_err();
+    assert_serves();
+    swarm.run("service update --env-add=PORT=81 web").unwrap();
+    assert_serves();
 }

@@ -21,7 +21,7 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use crate::examples::{EXAMPLES, push_nginx};
 
-const DOMAIN: &str = "shop.example";
+pub(super) const DOMAIN: &str = "shop.example";
 
 /// Let's Encrypt's server for tests, beside the lab's client. It is killed with this value.
 pub(super) struct Pebble {
@@ -102,7 +102,7 @@ fn curl(lab: &Lab, pebble: &Pebble, root: &str, url: &str) -> anyhow::Result<Str
     run(curl_command(lab, pebble, root).arg(url))
 }
 
-fn curl_command(lab: &Lab, pebble: &Pebble, root: &str) -> Command {
+pub(super) fn curl_command(lab: &Lab, pebble: &Pebble, root: &str) -> Command {
     let mut curl = lab.client().command("curl");
     curl.args([
         "-sSL",
@@ -133,7 +133,11 @@ fn certificates(lab: &Lab, pebble: &Pebble) -> String {
 }
 
 pub(super) fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
-    let lab = &swarm.lab;
+    push_images(&swarm.lab)?;
+    run(deploy_command(swarm, pebble)?.arg("edge")).map(drop)
+}
+
+pub(super) fn push_images(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.directory().join("image-traefik");
     lab::busybox(&root)?;
     let start = Start {
@@ -142,7 +146,12 @@ pub(super) fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
         user: "",
     };
     lab.push_to_hub_mirror("traefik:v3.7", &Layer::of(&root)?, &start)?;
-    push_nginx(lab)?;
+    push_nginx(lab)
+}
+
+/// The example's deployment, without the stack's name.
+pub(super) fn deploy_command(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<Command> {
+    let lab = &swarm.lab;
     let socket = swarm.manager().read_only_socket();
     let mut client = swarm.manager().swarm_command();
     client
@@ -162,7 +171,7 @@ pub(super) fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
         )
         .args(["stack", "deploy", "--detach=false", "-c", "https.yml", "-c"])
         .arg(Path::new(super::FILES).join("traefik.yml"));
-    run(client.arg("edge")).map(drop)
+    Ok(client)
 }
 
 #[test]

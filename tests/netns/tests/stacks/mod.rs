@@ -5,9 +5,11 @@
 mod dockerd_parity;
 mod dry_run;
 mod etcd;
+mod history;
 mod https;
 pub(crate) mod lost_host;
 mod refusals;
+mod releases;
 mod settled;
 mod start_order;
 mod upgraded_site;
