@@ -1,5 +1,5 @@
-//! The plan of a stack of 100 running services that all change, beside a real deployment of the same
-//! stack without changes. No registry is asked.
+//! A stack of 100 running services: the plan of a change of all of them, the cost of recording a
+//! release, and the history. No registry is asked.
 
 use std::{fmt::Write as _, fs, path::PathBuf, time::Instant};
 
@@ -12,7 +12,53 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 use crate::table::{Median, Peer, Row, Wanted};
 
 const SERVICES: usize = 100;
-const TARGET_MS: f64 = 2000.0;
+const PLAN_TARGET_MS: f64 = 2000.0;
+const HISTORY_TARGET_MS: f64 = 100.0;
+/// The time of a deployment that is recorded, over that of one that is not.
+const RECORDING_TARGET: f64 = 1.05;
+/// The releases that fill a history.
+const KEPT_RELEASES: u32 = 10;
+
+/// The milliseconds that a command takes, and its output.
+fn timed(swarm: &Swarm, words: &str) -> anyhow::Result<(f64, String)> {
+    let began = Instant::now();
+    let printed = swarm.run(words)?;
+    Ok((began.elapsed().as_secs_f64() * 1e3, printed))
+}
+
+/// Another `level` replaces every task. Another `note` replaces none, but makes a release.
+fn deploy(swarm: &Swarm, level: u32, note: u32, flag: &str) -> anyhow::Result<(f64, String)> {
+    let image = swarm.lab.web_image();
+    let mut text = String::from("services:\n");
+    for number in 0..SERVICES {
+        writeln!(
+            text,
+            "  s{number}: {{image: '{image}', environment: [LEVEL={level}], deploy: {{labels: [note={note}]}}}}"
+        )?;
+    }
+    let file = swarm.lab.directory().join("st.yml");
+    fs::write(&file, text)?;
+
+    let file = file.display();
+    timed(
+        swarm,
+        &format!("stack deploy -q --resolve-image=changed {flag} -c {file} st"),
+    )
+}
+
+fn row(name: &'static str, times: &[f64], peer: &'static str, value: Median, most: f64) -> Row {
+    let target = Some((Wanted::AtMost, most));
+    Row {
+        name,
+        unit: "ms",
+        ours: Median::of(times),
+        peers: vec![Peer {
+            name: peer,
+            value,
+            target,
+        }],
+    }
+}
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
     let plan = Plan {
@@ -22,53 +68,48 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         manager,
     };
     let swarm = Swarm::with_defaults(Lab::start(&plan)?, 1)?;
-    let (file, image) = (swarm.lab.directory().join("st.yml"), swarm.lab.web_image());
-    let deploy = |level: u32, flag: &str| {
-        let mut text = String::from("services:\n");
-        for number in 0..SERVICES {
-            writeln!(
-                text,
-                "  s{number}: {{image: '{image}', environment: [LEVEL={level}]}}"
-            )?;
-        }
-        fs::write(&file, text)?;
-        let words = format!(
-            "stack deploy -q --resolve-image=changed {flag} -c {} st",
-            file.display()
-        );
-        let began = Instant::now();
-        let printed = swarm.run(&words)?;
-        anyhow::Ok((began.elapsed().as_secs_f64() * 1e3, printed))
-    };
-    deploy(1, "--detach")?;
+    for note in 0..KEPT_RELEASES {
+        deploy(&swarm, 1, note, "--detach")?;
+    }
     wait::until_true("all tasks", 4 * CONVERGE_TIMEOUT, || {
         let listed = swarm.run("service ls --format={{.Replicas}}");
         listed.is_ok_and(|it| it.matches("1/1").count() == SERVICES)
     })?;
-    let (mut planned, mut deployed) = (Vec::new(), Vec::new());
-    for _ in 0..rounds {
-        let (time, printed) = deploy(2, "--dry-run")?;
+
+    let [mut planned, mut recorded, mut unchanged, mut listed] = [const { Vec::new() }; 4];
+    for note in KEPT_RELEASES..KEPT_RELEASES + rounds {
+        let (time, printed) = deploy(&swarm, 2, note, "--dry-run")?;
         let replaced = printed.matches("replaces 1 task, stop-first").count();
         anyhow::ensure!(replaced == SERVICES, "{printed}");
         planned.push(time);
-        deployed.push(deploy(1, "--detach")?.0);
+        recorded.push(deploy(&swarm, 1, note, "--detach")?.0);
+        unchanged.push(deploy(&swarm, 1, note, "--detach")?.0);
+
+        let (time, printed) = timed(&swarm, "stack history --format={{.Release}} st")?;
+        anyhow::ensure!(printed.starts_with(&format!("{}\n", note + 1)), "{printed}");
+        listed.push(time);
     }
-    let peer = |name, value, target| Peer {
-        name,
-        value,
-        target,
-    };
-    Ok(vec![Row {
-        name: "plan of 100 services",
-        unit: "ms",
-        ours: Median::of(&planned),
-        peers: vec![
-            peer(
-                "target",
-                Median::fixed(TARGET_MS),
-                Some((Wanted::AtMost, 1.0)),
-            ),
-            peer("unchanged deployment", Median::of(&deployed), None),
-        ],
-    }])
+    Ok(vec![
+        row(
+            "plan of 100 services",
+            &planned,
+            "target",
+            Median::fixed(PLAN_TARGET_MS),
+            1.0,
+        ),
+        row(
+            "recorded deployment",
+            &recorded,
+            "unchanged deployment",
+            Median::of(&unchanged),
+            RECORDING_TARGET,
+        ),
+        row(
+            "history",
+            &listed,
+            "target",
+            Median::fixed(HISTORY_TARGET_MS),
+            1.0,
+        ),
+    ])
 }
