@@ -18,7 +18,8 @@ use crate::{
 /// of its commands.
 const OWN_COMMANDS: &str = "backup, backup ls, backup run, ban, capture, config update, drops, \
     flows, import docker, map, network test, node stats, policy, recover, restore, secret update, \
-    service exec, service rebalance, service stats, stack config, stack deploy, status, \
+    service exec, service history, service promote, service rebalance, service rollback, \
+    service stats, stack config, stack deploy, stack history, stack rollback, status, \
     swarm init, swarm update, top, ui, user, verify, volume adopt, volume ls, volume move, \
     volume restore, volume sync";
 
