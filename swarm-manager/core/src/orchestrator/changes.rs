@@ -42,7 +42,9 @@ pub(crate) fn update(
 ) -> Service {
     let is_held = before.start_hold.is_some();
     let is_open = is_open(store, before, now);
-    if is_only_scaled(&before.spec, &spec) && (is_open || is_held || update::is_paused(before)) {
+    let is_unfinished = is_open || is_held || update::is_paused(before);
+    let is_repeated = update::is_updating(before) && !is_held && is_same(&before.spec, &spec);
+    if is_repeated || (is_unfinished && is_only_scaled(&before.spec, &spec)) {
         return scaled(before, spec, now);
     }
 
@@ -88,7 +90,7 @@ pub(crate) fn update(
     service
 }
 
-/// The service after scaling that leaves its rollout as it is. The version stays, because the update
+/// The service after scaling, or a repeated request, that leaves its rollout as it is. The version stays, because the update
 /// knows its tasks by it.
 fn scaled(before: &Service, spec: ServiceSpec, now: Timestamp) -> Service {
     let mut service = Service {

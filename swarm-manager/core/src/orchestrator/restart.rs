@@ -303,10 +303,10 @@ fn replacement(context: Context<'_>, key: &SlotKey, task: &Task) -> NewTask {
 }
 
 /// Whether a task's replacement is the first that an update tries in its slot. That includes an update
-/// that was sent again while the task was in a crash loop.
+/// that was sent again before the task had run, or while it was in a crash loop.
 fn is_first_attempt(context: Context<'_>, task: &Task) -> bool {
     let is_retry = is_updating(context.service)
-        && task.early_ends > 0
+        && (task.early_ends > 0 || task.started.is_none())
         && task.spec_version != context.service.spec_version;
     is_retry || is_outdated(context, task)
 }

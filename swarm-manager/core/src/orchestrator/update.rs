@@ -42,7 +42,7 @@ enum Stage {
     Dirty,
     /// Its new task does not run yet.
     Moving,
-    /// Its tasks of this release kept failing before the update was sent again. Like a moving slot,
+    /// It got this release before a further request, and its task does not run. Like a moving slot,
     /// it keeps the update from the working ones.
     Retried,
     /// Its new task runs since this moment, or ended then without running.
@@ -219,11 +219,10 @@ fn stage(
     }
 }
 
-/// Whether a task that is up to date was made before the last request, in a crash loop that it has
-/// not ended.
+/// Whether a task that is up to date was made before the last request, and has yet to run.
 fn is_retried(context: Context<'_>, task: &Task) -> bool {
     task.spec_version != context.service.spec_version
-        && task.early_ends > 0
+        && (task.early_ends > 0 || task.status.state < TaskState::Running)
         && task.status.state != TaskState::Running
         && !unschedulable::is_unschedulable(task)
 }

@@ -80,7 +80,7 @@ fn replicas_with_data_do_not_return_to_a_release_of_which_no_task_runs() {
     let (mut cluster, id) = started(&["n1"], 1);
     cluster.conduct = bad_images_fail;
     cluster.update(&id, |spec| {
-        spec.task.container.mounts = [scaling::bind_mount()].into()
+        spec.task.container.mounts = [scaling::bind_mount()].into();
     });
     cluster.pass(20 * SECOND);
     release(&mut cluster, &id, "nginx:bad");
@@ -141,6 +141,30 @@ fn a_crash_and_scaling_before_the_first_batch_has_failed_cost_nothing_either() {
     cluster.conduct = bad_images_fail;
     cluster.pass(20 * SECOND);
     assert_paused(&cluster, &id, 2);
+}
+
+#[test]
+fn a_request_that_replaces_no_task_does_not_take_the_update_past_its_first_batch() {
+    let requests: [fn(&mut swarm_model::types::ServiceSpec); 2] = [
+        |_spec| {},
+        |spec| spec.annotations.labels = [("team".into(), "shop".into())].into(),
+    ];
+    for request in requests {
+        let (mut cluster, id) = started(&["n1"], 3);
+        cluster.conduct = |task, _now| match task.spec.container.image.as_str() {
+            GOOD => task.desired_state,
+            _ => task.desired_state.min(TaskState::Starting),
+        };
+        release(&mut cluster, &id, "nginx:bad");
+        cluster.pass(SECOND);
+        cluster.update(&id, request);
+        cluster.pass(10 * SECOND);
+        assert_eq!(cluster.images(&id), [GOOD; 2]);
+
+        cluster.conduct = bad_images_fail;
+        cluster.pass(20 * SECOND);
+        assert_paused(&cluster, &id, 2);
+    }
 }
 
 #[test]
