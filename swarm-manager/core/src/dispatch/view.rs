@@ -26,7 +26,7 @@ use swarm_model::{
         MovePhase, MoveRetry, Network, Node, NodeState, PortConfig, PublishMode, Service,
         StoredFile, Task, TaskSpec, TaskState, Volume, VolumeData, VolumePolicy,
     },
-    volumes::{is_stateless, mounted},
+    volumes::{is_stateless, mounted, with_inherited_mounts},
 };
 
 /// Digits of a container's ID that Docker shows and resolves.
@@ -38,6 +38,14 @@ const MAX_FORMER_TARGETS: usize = 64;
 pub(super) fn tasks<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item = &'s Task> {
     let all = store.tasks_of_node(node);
     all.filter(|task| task.status.state >= TaskState::Assigned)
+}
+
+/// A task as its node gets it. The mark of a canary is left out, because a promotion sends no task again.
+pub(super) fn task(task: &Task) -> Assignment {
+    Assignment::Task(Task {
+        is_canary: false,
+        ..with_inherited_mounts(task)
+    })
 }
 
 /// The secrets and configs of the node's tasks. A task that has ended needs them no more.

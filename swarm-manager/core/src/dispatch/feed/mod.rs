@@ -28,7 +28,6 @@ use swarm_model::{
     id::{NetworkId, NodeId, ServiceId},
     store::{ObjectId, Store},
     types::AddressHolder,
-    volumes::with_inherited_mounts,
 };
 
 use super::{HeartbeatTimes, feed::topic::Topic, view};
@@ -234,9 +233,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         for task in view::tasks(store, node) {
             let fingerprint = Fingerprint::of_task(task);
             let key = AssignmentKey::Task(task.id.clone());
-            add(key, fingerprint, &|| {
-                Assignment::Task(with_inherited_mounts(task))
-            });
+            add(key, fingerprint, &|| view::task(task));
         }
         for file in view::files(store, node) {
             let key = AssignmentKey::File(file.id.clone());
