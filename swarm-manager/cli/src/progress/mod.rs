@@ -337,6 +337,7 @@ impl Reducer {
         };
         let mode = self.mode.as_mut().ok_or(ProgressError::Mode)?;
         self.converged = match self.canaries {
+            Some(trial::Canaries::Running) if self.converged => true,
             Some(canaries) => canaries.update(lines),
             None => mode.update(&view, lines)?,
         };

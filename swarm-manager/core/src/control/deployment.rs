@@ -262,6 +262,10 @@ pub fn check_token(
     deployment: &Deployment,
     token: &str,
 ) -> Result<(), ControlError> {
+    if token.len() != TOKEN_DIGITS {
+        let text = format!("the token of a plan has {TOKEN_DIGITS} digits: a dry run prints one");
+        return Err(ControlError::new(Code::InvalidArgument, text));
+    }
     // The comparison of hashes takes the same time wherever they differ.
     let [expected, given] =
         [&plan_token(store, deployment), token].map(|text| blake3::hash(text.as_bytes()));

@@ -85,6 +85,39 @@ fn of_new(spec: &ServiceSpec) -> Vec<String> {
     lines
 }
 
+/// The line for the changes that [`between`] leaves to clients. The client of a rollback has no file
+/// to compare.
+pub(crate) fn undescribed(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let names = Vec::from_iter(behaviour(&comparable(old), &comparable(new)));
+    (!names.is_empty()).then(|| format!("changed: {}", names.join(", ")))
+}
+
+/// The changed settings of what the tasks do, of where they run, and of how they are replaced.
+fn behaviour(old: &ServiceSpec, new: &ServiceSpec) -> impl Iterator<Item = &'static str> + use<> {
+    let [one, other] = [old, new].map(|spec| &spec.task.container);
+    let settings = [
+        (
+            "command",
+            (&one.command, &one.args) != (&other.command, &other.args),
+        ),
+        ("health check", one.healthcheck != other.healthcheck),
+        ("user", one.user != other.user),
+        ("hostname", one.hostname != other.hostname),
+        (
+            "constraints",
+            old.task.placement.constraints != new.task.placement.constraints,
+        ),
+        ("restart policy", old.task.restart != new.task.restart),
+        (
+            "update settings",
+            (&old.update, &old.rollback) != (&new.update, &new.rollback),
+        ),
+    ];
+    settings
+        .into_iter()
+        .filter_map(|(name, differs)| differs.then_some(name))
+}
+
 /// The parts of two specifications that differ, in a few words each. A new image is named.
 pub(crate) fn summary(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     let specs = [old, new].map(comparable);
@@ -103,21 +136,15 @@ pub(crate) fn summary(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     diff.names("env", environment);
     parts.extend(diff.lines.iter().map(|line| line.replacen(':', "", 1)));
 
-    let [one, other] = [old, new].map(|spec| &spec.task.container);
+    parts.extend(behaviour(old, new).map(str::to_owned));
     let others = [
         (
-            "command",
-            (&one.command, &one.args) != (&other.command, &other.args),
+            "mounts",
+            old.task.container.mounts != new.task.container.mounts,
         ),
-        ("health check", one.healthcheck != other.healthcheck),
-        ("mounts", one.mounts != other.mounts),
         ("ports", old.endpoint != new.endpoint),
         ("networks", old.task.networks != new.task.networks),
         ("resources", old.task.resources != new.task.resources),
-        (
-            "constraints",
-            old.task.placement.constraints != new.task.placement.constraints,
-        ),
         (
             "labels",
             [true, false].iter().any(|&ours| {
@@ -206,7 +233,7 @@ fn replicas(spec: &ServiceSpec) -> String {
     }
 }
 
-fn ports(spec: &ServiceSpec) -> String {
+pub(crate) fn ports(spec: &ServiceSpec) -> String {
     let ports = spec.endpoint.iter().flat_map(|it| &it.ports).map(|port| {
         let mode = match port.publish_mode {
             PublishMode::Host => " (host)",

@@ -104,6 +104,9 @@ pub fn update_service(
     check_update(&current.spec, wanted)?;
     check_some_node_allows(store, &current.spec, wanted)?;
     check_needs(store, wanted, Some(id))?;
+    if !rollback {
+        canary::check_failed_trial(current, &spec).map_err(invalid)?;
+    }
     let rolled_back = rollback.then(|| changes::roll_back(store, current, None, now));
     let service = rolled_back
         .flatten()

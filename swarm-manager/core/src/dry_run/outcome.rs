@@ -100,9 +100,14 @@ fn live_slots<'s>(store: &'s Store, id: &ServiceId) -> BTreeMap<Slot, Vec<&'s Ta
 
 pub(super) fn of_removal(before: &Store, id: &ServiceId, step: PlanStep) -> PlanStep {
     let stopped = live_slots(before, id).len() as u64;
+    let ports = before
+        .service(id)
+        .map(|service| differences::ports(&service.spec));
+    let ports = ports.filter(|ports| !ports.is_empty());
     PlanStep {
         stopped,
         summary: format!("stops {}", tasks(stopped)),
+        details: Vec::from_iter(ports.map(|ports| format!("gives up ports: {ports}"))),
         ..step
     }
 }

@@ -19,7 +19,7 @@ use swarm_model::{
 use super::{MAX_TASKS, data, outcome, world::World};
 use crate::{
     allocator::{allocate_network, allocate_service},
-    control::{self, Deployer, DeploymentStep, Rollback},
+    control::{self, Deployer, DeploymentStep, Rollback, differences},
     orchestrator::canary,
 };
 
@@ -75,23 +75,22 @@ pub fn plan_rollback(
         let Some(present) = store.service_by_name(&restored.name) else {
             continue;
         };
+        let Some(step) = step_of(&mut plan, &restored.name) else {
+            continue;
+        };
+        step.details
+            .extend(differences::undescribed(&present.spec, spec));
         for label in restrictions::lost(&present.spec.annotations.labels, &restored.labels) {
-            add_warning(
-                &mut plan,
-                &restored.name,
-                format!("loses the label {label}"),
-            );
+            step.warnings.push(format!("loses the label {label}"));
         }
     }
     plan.steps.extend(rollback.kept.iter().cloned());
     plan
 }
 
-fn add_warning(plan: &mut DeploymentPlan, service: &str, warning: String) {
+fn step_of<'p>(plan: &'p mut DeploymentPlan, service: &str) -> Option<&'p mut PlanStep> {
     let mut steps = plan.steps.iter_mut();
-    if let Some(step) = steps.find(|step| step.kind == PlanKind::Service && step.name == service) {
-        step.warnings.push(warning);
-    }
+    steps.find(|step| step.kind == PlanKind::Service && step.name == service)
 }
 
 /// Plans `deployment` in `world`, which is a copy of `before`.
@@ -189,7 +188,9 @@ impl<'a> Planner<'a> {
         if !self.deployment.checks_only {
             self.add_rollouts(before, requested, &mut plan);
             for (service, warning) in data::unmounted(before, &self.world.store) {
-                add_warning(&mut plan, service, warning);
+                if let Some(step) = step_of(&mut plan, service) {
+                    step.warnings.push(warning);
+                }
             }
             plan.token = control::plan_token(before, self.deployment);
         }

@@ -1,13 +1,15 @@
 //! How far the last release of a service has come. It is read from the service and its tasks, so a
 //! history costs the leader no write.
 
+use core::time::Duration;
+
 use swarm_model::{
     rollout::is_task_dirty,
     store::{Draft, Store},
     time::Timestamp,
     types::{
-        Controller, FailureAction, Outcome, ReleaseOutcome, Service, Task, TaskState, TrialState,
-        UpdateState,
+        Controller, FailureAction, Outcome, ReleaseOutcome, Service, Started, Task, TaskState,
+        TrialState, UpdateState,
     },
 };
 
@@ -38,7 +40,9 @@ pub(crate) fn of_service(store: &Store, service: &Service, now: Timestamp) -> Re
 
     let config = service.spec.update.clone().unwrap_or_default();
     match service.update_status.as_ref().map(|status| status.state) {
-        Some(UpdateState::Updating | UpdateState::RollbackStarted) => ReleaseOutcome::Updating,
+        Some(UpdateState::Updating | UpdateState::RollbackStarted) => {
+            of_rollout(store, service, now)
+        }
         Some(UpdateState::Paused | UpdateState::RollbackPaused) => ReleaseOutcome::Paused,
         // With this action an update completes whatever becomes of its tasks.
         Some(UpdateState::Completed) if config.failure_action == FailureAction::Continue => {
@@ -47,6 +51,29 @@ pub(crate) fn of_service(store: &Store, service: &Service, now: Timestamp) -> Re
         Some(UpdateState::Completed | UpdateState::RollbackCompleted) => ReleaseOutcome::Completed,
         None => of_tasks(store, service, now),
     }
+}
+
+/// A rollout that only waits for its last old tasks to stop has completed. Its client returns then.
+fn of_rollout(store: &Store, service: &Service, now: Timestamp) -> ReleaseOutcome {
+    let monitor = service.spec.update.clone().unwrap_or_default().monitor;
+    let tasks = store.tasks_of_service(&service.id);
+    let mut serving = tasks
+        .filter(|task| task.is_wanted() && !task.draining)
+        .peekable();
+    let is_done = |task: &Task| {
+        has_outlasted(task, monitor, now) && !is_task_dirty(service, task, store.node(&task.node))
+    };
+    if serving.peek().is_some() && serving.all(is_done) {
+        ReleaseOutcome::Completed
+    } else {
+        ReleaseOutcome::Updating
+    }
+}
+
+/// Whether a task has been running for the monitored time.
+fn has_outlasted(task: &Task, monitor: Duration, now: Timestamp) -> bool {
+    let is_over = |started: Started| now.end_of_pause(started.seen, monitor).is_none();
+    task.status.state == TaskState::Running && task.started.is_some_and(is_over)
 }
 
 fn of_held(service: &Service) -> ReleaseOutcome {
@@ -66,10 +93,8 @@ fn of_tasks(store: &Store, service: &Service, now: Timestamp) -> ReleaseOutcome 
     }
     let monitor = service.spec.update.clone().unwrap_or_default().monitor;
     let has_worked = |task: &Task| {
-        if task.status.state == TaskState::Running {
-            return task.started.is_some_and(|at| now.since(at.seen) >= monitor);
-        }
-        task.status.state == TaskState::Complete
+        has_outlasted(task, monitor, now)
+            || task.status.state == TaskState::Complete
             || backoff::ran_for(task).is_some_and(|ran| ran > monitor)
     };
 

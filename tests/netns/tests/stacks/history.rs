@@ -122,9 +122,7 @@ fn dockers_client_tries_promotes_and_restores_with_labels() {
     deploy("second");
     wait::until("the canary", CONVERGE_TIMEOUT, || {
         let format = "--format={{.Trial.State}}:{{.Trial.Release}}:{{len .Releases}}";
-        let trial = swarm
-            .manager()
-            .docker(&["service", "inspect", format, "shop_web"])?;
+        let trial = swarm.manager().docker(&["inspect", format, "shop_web"])?;
         ensure!(trial.trim() == "running:2:2", "{trial}");
         Ok(())
     })

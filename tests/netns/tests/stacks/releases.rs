@@ -166,7 +166,6 @@ fn a_canary_beside_three_replicas_gets_a_quarter_of_the_requests() {
     site.begin_trial("canary");
     let served = site.post(10_000).unwrap();
     let share = served.iter().filter(|release| *release == "canary").count();
-    println!("the canary has served {share} of 10,000 requests");
     assert!((2300..=2700).contains(&share), "{share}");
 }
 

@@ -15,7 +15,7 @@ use swarm_model::{
     requests::{DeployedFile, DeployedService, Deployment, NewNetwork, PlanStep, StackRollback},
     store::Store,
     time::Timestamp,
-    types::{FileKind, Network, PortConfig, Service, ServiceMode, ServiceSpec},
+    types::{FileKind, Network, PortConfig, Service, ServiceMode, ServiceSpec, TrialState},
 };
 
 use super::history::{History, Released};
@@ -26,7 +26,7 @@ use crate::orchestrator::changes::is_same;
 pub struct Rollback {
     /// Its requests.
     pub deployment: Deployment,
-    /// The steps of its plan for the services that differ from the release, and stay as they are.
+    /// The steps of its plan for the objects that differ from the release, and stay as they are.
     pub kept: Vec<PlanStep>,
 }
 
@@ -64,7 +64,7 @@ pub fn stack_rollback(
 
     let mut rollback = builder.rollback;
     rollback.deployment.restores = Some(release.id.number);
-    order_by_ports(store, &mut rollback.deployment.services);
+    put_in_order(store, &mut rollback.deployment.services);
     Ok(rollback)
 }
 
@@ -186,6 +186,11 @@ impl Builder<'_> {
                 let is_own = current.spec.annotations.stack() == self.request.stack;
                 let Some(version) = self.store.file(kind, &reference.file).filter(|_| is_own)
                 else {
+                    let kept = &mut self.rollback.kept;
+                    let is_named = |step: &PlanStep| step.kind == kind.into() && step.name == *name;
+                    if is_own && !kept.iter().any(is_named) {
+                        kept.push(removed_version(kind, name));
+                    }
                     reference.file.clone_from(&current.id);
                     continue;
                 };
@@ -262,6 +267,15 @@ fn with_present_state(released: &ServiceSpec, present: Option<&Service>) -> Serv
     spec
 }
 
+fn removed_version(kind: FileKind, name: &str) -> PlanStep {
+    PlanStep {
+        kind: kind.into(),
+        name: name.into(),
+        warnings: ["the release's version was removed, so the present content stays".into()].into(),
+        ..PlanStep::default()
+    }
+}
+
 fn runs_when_deployed(spec: &ServiceSpec) -> bool {
     spec.mode.is_job() && !spec.annotations.labels.contains_key(cron::SCHEDULE)
 }
@@ -279,15 +293,23 @@ fn find_network<'r>(
     found.map(|network| network.id.clone()).ok_or(recorded)
 }
 
-/// Puts those services first that give up a published port, because another one may get it back.
-fn order_by_ports(store: &Store, services: &mut [DeployedService]) {
+/// Puts those services first that give up a published port, because another one may get it back. Next
+/// come those whose rollout waits, which the rollback of their dependency would record as blocked.
+fn put_in_order(store: &Store, services: &mut [DeployedService]) {
     let ports = |spec: &ServiceSpec| -> BTreeSet<_> {
         let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
         ports.map(PortConfig::published).collect()
     };
     services.sort_by_cached_key(|DeployedService { spec, .. }| {
         let present = store.service_by_name(&spec.annotations.name);
-        present.is_none_or(|present| ports(&present.spec).is_subset(&ports(spec)))
+        let keeps_ports =
+            present.is_none_or(|present| ports(&present.spec).is_subset(&ports(spec)));
+        let waits = present.is_some_and(|present| {
+            let trial = present.open_trial();
+            present.start_hold.is_some()
+                && trial.is_none_or(|trial| trial.state == TrialState::Waiting)
+        });
+        (keeps_ports, !waits)
     });
 }
 

@@ -240,7 +240,7 @@ fn scaling_restarts_credentials_and_an_identical_deployment_make_no_release() {
     let id = id_of(&cluster, "web");
     cluster.update(&id, |spec| spec.task.force_update += 1);
     cluster.update(&id, |spec| {
-        spec.task.container.registry_auth = String::from("e30=").into();
+        spec.task.container.registry_auth = "e30=".into();
     });
     cluster.pass(ROLLOUT);
     assert_eq!(history(&cluster), ["1 admin Completed +api; +web"]);
@@ -416,6 +416,8 @@ fn a_leaked_version_that_a_user_removes_does_not_come_back() {
     let removed = control::remove_file(&cluster.store, SECRET, &leaked, cluster.now);
     cluster.request(removed.unwrap());
 
+    let kept = rollback(&mut cluster, None, false).unwrap().kept;
+    assert!(kept[0].warnings[0].ends_with("the present content stays"));
     roll_back(&mut cluster);
     assert_eq!(images(&cluster, "web"), ["shop:1"; 2]);
     assert_eq!(password(&cluster), "second");
@@ -474,7 +476,7 @@ fn no_planted_password_appears_in_a_history() {
         container.command = ["serve".into(), password.into()].into();
         container.args = [format!("--password={password}")].into();
         container.labels.insert("token".into(), password.into());
-        container.registry_auth = String::from(password).into();
+        container.registry_auth = password.into();
         deploy(&mut cluster, &release);
     }
     let rows = format!("{:?}", stack_history(&cluster.store, STACK, cluster.now));

@@ -90,9 +90,12 @@ fn completed_slots(store: &Store, service: &Service) -> u64 {
 
 /// A task as `service ps` shows it.
 pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
-    let is_given_up = || is_lost(store, &task, now) || awaits_stop_delay(store, &task);
-    if task.is_wanted() && !task.status.state.is_terminal() && is_given_up() {
-        task.desired_state = TaskState::Shutdown;
+    if task.is_wanted() && !task.status.state.is_terminal() {
+        if is_lost(store, &task, now) {
+            task.desired_state = TaskState::Shutdown;
+        } else if awaits_stop_delay(store, &task) {
+            task.desired_state = coming_state(store, &task);
+        }
     }
     let task = super::volumes::with_volumes(store, with_step_time(task), now);
     with_start_order(store, task)
@@ -102,6 +105,17 @@ pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
 fn awaits_stop_delay(store: &Store, task: &Task) -> bool {
     let delay = |service: &Service| traffic::stop_delay(&service.spec.annotations.labels);
     task.draining && !store.service(&task.service).map_or_default(delay).is_zero()
+}
+
+/// The desired state that a draining task will get. A replica that is scaled away has no successor.
+fn coming_state(store: &Store, task: &Task) -> TaskState {
+    let mut tasks = store.tasks_of_service(&task.service);
+    let succeeds = |other: &Task| other.slot == task.slot && other.is_wanted() && !other.draining;
+    if task.slot == 0 || tasks.any(succeeds) {
+        TaskState::Shutdown
+    } else {
+        TaskState::Remove
+    }
 }
 
 /// Adds its beginning to the text of a slow step. An age would change with each poll.

@@ -380,6 +380,7 @@ fn services_may_use_new_objects_and_ports_that_others_give_up_and_no_value_is_sh
         lines(&world.cluster, &deployment),
         [
             "Remove old: stops 1 task",
+            "gives up ports: 8080:80/tcp",
             "Create back: ",
             "Create key: ",
             "Update web: replaces 1 task, stop-first",

@@ -70,12 +70,12 @@ impl<'p> Barrier<'p> {
         }
         let (index, drained) = self.programmed.mark(task);
         let delay = stop_delay(draft, task).saturating_sub(drained);
+        let rest = timeout(draft, task).saturating_sub(drained);
+        // The sessions report their progress only to a wait, so that begins during the delay.
+        let late = self.late(draft, task, index);
         if !delay.is_zero() {
             return self.wake_at(draft.now() + delay);
         }
-
-        let rest = timeout(draft, task).saturating_sub(drained);
-        let late = self.late(draft, task, index);
         if !late.is_empty() {
             if !rest.is_zero() {
                 return self.wake_at(draft.now() + rest);
@@ -126,10 +126,10 @@ fn stop_delay(draft: &Draft<'_>, task: &Task) -> Duration {
     service.map_or_default(|service| traffic::stop_delay(&service.spec.annotations.labels))
 }
 
-/// Whether nodes may be sending connections to the task.
+/// Whether nodes or a proxy may be sending connections to the task.
 fn takes_traffic(draft: &Draft<'_>, task: &Task) -> bool {
     task.status.state == TaskState::Running
-        && !task.attachments.is_empty()
+        && (!task.attachments.is_empty() || !stop_delay(draft, task).is_zero())
         && draft.node(&task.node).is_some_and(is_up)
 }
 

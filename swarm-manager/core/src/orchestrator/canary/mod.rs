@@ -30,7 +30,7 @@ use crate::scheduler::Placements;
 pub use clock::{TrialClock, TrialVerdict};
 use requests::enter;
 pub(crate) use requests::{begin, end, on_update, promote, retry};
-pub(crate) use rules::{canaries_of, check, check_trial};
+pub(crate) use rules::{canaries_of, check, check_failed_trial, check_trial};
 
 /// The next step of a trial.
 #[derive(Debug, Default)]

@@ -86,9 +86,11 @@ pub(super) fn enter(service: &mut Service, state: TrialState, now: Timestamp) {
 }
 
 fn awaited_promotion(service: &Service) -> String {
+    // Docker's client shows no other trace of the number that its promotion needs.
+    let release = service.trial.map_or(0, |trial| trial.release);
     let running = match wanted_canaries(service) {
-        1 => "1 canary runs".into(),
-        count => format!("{count} canaries run"),
+        1 => format!("1 canary of release {release} runs"),
+        count => format!("{count} canaries of release {release} run"),
     };
     let name = &service.spec.annotations.name;
     let command = format!("`service promote {name}`");

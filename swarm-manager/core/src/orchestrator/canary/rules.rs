@@ -7,7 +7,8 @@ use swarm_model::{
         update::{CANARY, Canaries, canaries},
         volume,
     },
-    types::{FailureAction, Service, ServiceMode, ServiceSpec},
+    rollout::replaces_tasks,
+    types::{FailureAction, Service, ServiceMode, ServiceSpec, TrialState},
     volumes::{mounted, prototype},
 };
 
@@ -54,6 +55,19 @@ pub(crate) fn check(spec: &ServiceSpec) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Refuses an update that would roll out the release of a failed canary, because it lacks the label.
+pub(crate) fn check_failed_trial(service: &Service, new: &ServiceSpec) -> Result<(), String> {
+    let has_failed = service
+        .trial
+        .is_some_and(|trial| trial.state == TrialState::Failed);
+    if !has_failed || canaries_of(new).is_some() || replaces_tasks(&service.spec, new) {
+        return Ok(());
+    }
+    Err(format!(
+        "without the label {CANARY}, all tasks would get the release whose canary has failed. Roll the service back first"
+    ))
 }
 
 /// Refuses a trial of `new` beside tasks of `old`. Both share the service's ports and virtual IPs.

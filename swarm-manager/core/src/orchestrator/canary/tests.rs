@@ -184,6 +184,13 @@ fn scaling_revives_no_failed_canary_and_a_fix_gets_a_trial_of_its_own() {
     assert_eq!(web.images(), [OLD; 4]);
     assert_eq!(web.cluster.tasks_made, made + 1);
     assert_eq!(web.state(), Some(TrialState::Failed));
+    let unlabelled = (web.cluster).try_update(&web.id, |spec| spec.annotations.labels.clear());
+    assert!(
+        unlabelled
+            .unwrap_err()
+            .message
+            .contains("canary has failed")
+    );
 
     web.release(NEW);
     web.release("nginx:3");

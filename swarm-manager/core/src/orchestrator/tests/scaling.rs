@@ -2,7 +2,7 @@
 
 use swarm_model::{
     labels::traffic::STOP_DELAY,
-    types::{BindMount, DEFAULT_STOP_GRACE_PERIOD, MountKind, ServiceSpec},
+    types::{BindMount, DEFAULT_STOP_GRACE_PERIOD, MountKind, ReleaseOutcome, ServiceSpec},
 };
 
 use super::*;
@@ -99,22 +99,47 @@ fn scaling_down_keeps_the_tasks_spread_over_the_zones() {
     }
 }
 
-#[test]
-fn a_task_is_listed_as_shutting_down_for_the_stop_delay_before_its_agent_is_told() {
+fn with_stop_delay(replicas: u64, is_published: bool) -> (Cluster, ServiceId) {
     let mut cluster = Cluster::new(&["n1"]);
-    let mut spec = service_spec("web", 1);
-    spec.endpoint = Some(publish(&[port(8080, 80)]));
-    (spec.annotations.labels).insert(STOP_DELAY.into(), "10s".into());
+    let mut spec = service_spec("web", replicas);
+    spec.endpoint = is_published.then(|| publish(&[port(8080, 80)]));
+    spec.annotations.labels = [(STOP_DELAY.into(), "10s".into())].into();
+    spec.update.get_or_insert_default().order = UpdateOrder::StartFirst;
     let id = cluster.create(spec).unwrap();
     cluster.run();
+    (cluster, id)
+}
 
+#[test]
+fn a_stop_delay_passes_between_a_tasks_removal_from_the_list_and_its_signal() {
+    for is_published in [true, false] {
+        let (mut cluster, id) = with_stop_delay(1, is_published);
+        set_replicas(&mut cluster, &id, 0);
+        cluster.pass(9 * SECOND);
+        assert_eq!(cluster.table(&id), ["1 n1 running/running v1 draining"]);
+        let task = cluster.running(&id)[0].clone();
+        let shown = control::shown_task(&cluster.store, task, cluster.now);
+        assert_eq!(shown.desired_state, TaskState::Remove);
+
+        cluster.pass(2 * SECOND);
+        assert!(cluster.table(&id).is_empty());
+    }
+}
+
+#[test]
+fn the_nodes_are_asked_for_their_progress_during_a_stop_delay() {
+    let (mut cluster, id) = with_stop_delay(1, true);
     set_replicas(&mut cluster, &id, 0);
-    cluster.pass(9 * SECOND);
-    assert_eq!(cluster.table(&id), ["1 n1 running/running v1 draining"]);
-    let task = cluster.running(&id)[0].clone();
-    let shown = control::shown_task(&cluster.store, task, cluster.now);
-    assert_eq!(shown.desired_state, TaskState::Shutdown);
+    let draining = cluster.running(&id)[0].meta.version;
+    assert_eq!(cluster.leader.awaited(), draining.0);
+}
 
-    cluster.pass(2 * SECOND);
-    assert!(cluster.table(&id).is_empty());
+#[test]
+fn a_release_has_completed_while_its_last_old_task_is_in_its_stop_delay() {
+    let (mut cluster, id) = with_stop_delay(1, true);
+    cluster.update(&id, |spec| spec.task.container.image = "nginx:2".into());
+    cluster.pass(7 * SECOND);
+    assert_eq!(cluster.images(&id), ["nginx:1", "nginx:2"]);
+    let history = control::service_history(&cluster.store, cluster.service(&id), cluster.now);
+    assert_eq!(history[0].outcome, ReleaseOutcome::Completed);
 }

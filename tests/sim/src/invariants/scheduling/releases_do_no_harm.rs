@@ -100,8 +100,11 @@ impl Releases {
             .is_some_and(|trial| trial.state == TrialState::Promoted);
         let needs_no_trial =
             self.promoted.is_empty() || !service.spec.annotations.labels.contains_key(CANARY);
-        if (is_promoted || needs_no_trial) && self.promoted.insert(release.clone()) && is_promoted {
+        if is_promoted && !self.promoted.contains(release) {
             count("promotions");
+        }
+        if is_promoted || needs_no_trial {
+            self.promoted.insert(release.clone());
         }
 
         let untried = wanted(store, service).filter(|task| !self.promoted.contains(image(task)));

@@ -42,6 +42,9 @@ fn of_standing(service: &Service, decision: &Decision, now: Timestamp) -> Option
     if decision.is_by(Controller::Cron) || !(decision.outcome == Outcome::Failed || is_missing) {
         return None;
     }
+    let has_failed_trial = service
+        .trial
+        .is_some_and(|trial| trial.state == TrialState::Failed);
     let found = if decision.is_by(Controller::Start) {
         Problem {
             is_error: service.spec_in_force().is_none() && !service.spec.mode.is_job(),
@@ -51,6 +54,8 @@ fn of_standing(service: &Service, decision: &Decision, now: Timestamp) -> Option
                 "the rollout is blocked",
             )
         }
+    } else if decision.is_by(Controller::Canary) && has_failed_trial {
+        problem(service, ProblemKind::UpdatePaused, "its canary has failed")
     } else if decision.is_by(Controller::Canary) {
         problem(service, ProblemKind::RolloutBlocked, "its trial is blocked")
     } else if decision.is_by(Controller::Rebalance) {
