@@ -233,7 +233,7 @@ fn a_drain_that_never_ends_is_found() {
 #[test]
 fn a_command_that_does_not_end_its_wait_is_found() {
     let message = "does not end the wait";
-    assert_found(Feature::Mixed, Sabotage::EmptyFlagIgnored, 30, message);
+    assert_found(Feature::Mixed, Sabotage::EmptyFlagIgnored, 154, message);
 }
 
 #[test]

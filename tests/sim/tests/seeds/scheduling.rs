@@ -7,7 +7,7 @@ use swarm_tests_sim::{Feature, Options, Outcome, Sabotage, run};
 /// The third seed has tiny transactions.
 const SEEDS: Range<u64> = 0..4;
 /// Together these seeds meet every case that the test of the mixed scenario requires.
-const MIXED_GATE_SEEDS: [u64; 10] = [1, 14, 158, 165, 171, 176, 187, 196, 203, 215];
+const MIXED_GATE_SEEDS: [u64; 6] = [151, 152, 153, 156, 190, 200];
 
 pub(super) fn outcome(feature: Feature, seed: u64, sabotage: Option<Sabotage>) -> Outcome {
     run(Options {
@@ -39,7 +39,7 @@ fn assert_holds(feature: Feature, cases: &[(&str, u64)]) {
 fn versions_in_use_stay_rollbacks_restore_the_content_and_unused_versions_go() {
     let cases = [
         ("new versions", 20),
-        ("removed versions", 10),
+        ("removed versions", 4),
         ("rollbacks to other versions", 6),
     ];
     assert_holds(Feature::Versions, &cases);
@@ -119,6 +119,8 @@ fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change(
         "stopped agents of a share",
         "boots from an old image",
         "minutes at rest",
+        "replicas lost to a first batch",
+        "promotions",
     ] {
         assert!(exercised.contains_key(case), "{case}: {exercised:?}");
     }

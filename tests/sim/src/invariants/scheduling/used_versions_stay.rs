@@ -1,6 +1,6 @@
 //! A version of a secret or config keeps its content, and stays while a specification, the one
-//! before it or a task that has not ended refers to it. So a rollback gives the old content. A name
-//! has one current version, and at rest there is no other that nothing uses.
+//! before it, a release or a task that has not ended refers to it. So a rollback gives the old content.
+//! A name has one current version, and at rest there is no other that nothing uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,8 +123,8 @@ fn references(store: &Store) -> impl Iterator<Item = (&'static str, FileKind, &F
         .restorable_revisions()
         .filter_map(|revision| revision.before.as_ref());
     let users = specs
-        .chain(released.map(|spec| ("a release", &spec.task)))
         .chain(previous.map(|spec| ("a rollback", &spec.task)))
+        .chain(released.map(|spec| ("a release", &spec.task)))
         .chain(tasks.map(|task| ("a task", &task.spec)));
     users.flat_map(|(user, spec)| {
         let files = spec.container.files();
