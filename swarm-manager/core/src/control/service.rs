@@ -27,7 +27,7 @@ use super::{
     validate::{self, invalid, ports, sizes},
     volume::check_volume_policy,
 };
-use crate::orchestrator::{self, canary, changes, cron, start_order};
+use crate::orchestrator::{self, changes, cron, start_order, trial};
 
 /// Creates a service.
 pub fn create_service(
@@ -105,14 +105,14 @@ pub fn update_service(
     check_some_node_allows(store, &current.spec, wanted)?;
     check_needs(store, wanted, Some(id))?;
     if !rollback {
-        canary::check_failed_trial(current, &spec).map_err(invalid)?;
+        trial::check_failed_trial(current, &spec).map_err(invalid)?;
     }
     let rolled_back = rollback.then(|| changes::roll_back(store, current, None, now));
     let service = rolled_back
         .flatten()
         .unwrap_or_else(|| changes::update(store, current, spec, author, now));
     if let Some(old) = service.open_trial().and_then(|_| service.spec_in_force()) {
-        canary::check_trial(old, &service.spec).map_err(invalid)?;
+        trial::check_trial(old, &service.spec).map_err(invalid)?;
     }
     Ok(put(current, service, now))
 }
@@ -161,7 +161,7 @@ fn promote(current: &Service, release: u64, now: Timestamp) -> Result<Transactio
         }
         Some(_) => {
             let mut service = current.clone();
-            canary::promote(&mut service, "on request", now);
+            trial::promote(&mut service, "on request", now);
             return Ok(put(current, service, now));
         }
     };

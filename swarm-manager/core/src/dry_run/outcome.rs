@@ -22,9 +22,9 @@ use swarm_model::{
 use super::{preview::hostname, world::World};
 use crate::control::differences;
 use crate::orchestrator::{
-    canary::{canaries_of, wanted_canaries},
     changes::{comparable, is_same},
     start_order,
+    trial::{canaries_of, wanted_canaries},
 };
 
 /// The most tasks that a step names.

@@ -20,7 +20,7 @@ use super::{MAX_TASKS, data, outcome, world::World};
 use crate::{
     allocator::{allocate_network, allocate_service},
     control::{self, Deployer, DeploymentStep, Rollback, differences},
-    orchestrator::canary,
+    orchestrator::trial,
 };
 
 /// What a plan needs of the manager that computes it.
@@ -370,7 +370,7 @@ fn skip_trial(draft: &mut Draft<'_>, id: &ServiceId) {
         .service(id)
         .filter(|service| service.open_trial().is_some());
     if let Some(mut service) = tried.cloned() {
-        canary::end(&mut service, draft.now());
+        trial::end(&mut service, draft.now());
         draft.put_service(service);
     }
 }

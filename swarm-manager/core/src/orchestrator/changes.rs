@@ -27,7 +27,7 @@ use swarm_model::{
     },
 };
 
-use super::{canary, cron, sleep, start_order, update, version_notes::note_versions};
+use super::{cron, sleep, start_order, trial, update, version_notes::note_versions};
 
 /// How many waiting specifications a service keeps besides its own. They must fit into a Raft entry.
 const MAX_WAITING: usize = 6;
@@ -77,7 +77,7 @@ pub(crate) fn update(
     if is_forced && before.spec_in_force().is_some() {
         let counter = service.spec.task.force_update;
         start_order::repair(&mut service, |spec| spec.task.force_update = counter);
-        canary::retry(&mut service, now);
+        trial::retry(&mut service, now);
     } else {
         start_order::on_update(before, &mut service, is_forced, now);
     }

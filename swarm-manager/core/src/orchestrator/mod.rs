@@ -11,7 +11,7 @@
 //! slot holds one task after another, because a restart or an update makes a new task beside the
 //! old one.
 
-pub(crate) mod canary;
+mod canary;
 pub(crate) mod changes;
 pub(crate) mod cron;
 mod failed_job;
@@ -25,6 +25,7 @@ mod skipped_nodes;
 pub(crate) mod sleep;
 mod slots;
 pub(crate) mod start_order;
+pub(crate) mod trial;
 mod update;
 pub(crate) mod version_notes;
 

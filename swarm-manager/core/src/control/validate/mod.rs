@@ -105,7 +105,7 @@ pub(in crate::control) fn service_spec(
     traffic::check(spec).map_err(|error| invalid(error.to_string()))?;
     policy::check_service(spec).map_err(|error| invalid(error.to_string()))?;
     swarm_model::labels::sleep::check(spec).map_err(invalid)?;
-    crate::orchestrator::canary::check(spec).map_err(invalid)?;
+    crate::orchestrator::trial::check(spec).map_err(invalid)?;
     mode(spec)?;
     for update in spec.update.iter().chain(&spec.rollback) {
         update_config(update)?;

@@ -19,7 +19,7 @@ use swarm_model::{
     types::{Controller, Decision, Service, Task, TrialState},
 };
 
-use super::{canaries_of, promote};
+use crate::orchestrator::trial::{canaries_of, promote};
 
 /// The time until the counters are read again, while they keep a trial from its promotion.
 const RECHECK: Duration = Duration::from_secs(10);

@@ -8,11 +8,9 @@
 //!
 //! A trial is the second phase of the start order's hold, so the other controllers go on with the old
 //! specification. They do not see a canary, which is why no old task stops for one. Requests change
-//! only the trial's state (`requests`). The leader does the rest here, and `clock` promotes by time.
+//! only the trial's state ([`super::trial`]). The leader does the rest here, and `clock` promotes by time.
 
 mod clock;
-mod requests;
-mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -22,15 +20,16 @@ use swarm_model::{
     constraint::Constraint,
     id::{Random, ServiceId, TaskId},
     store::Draft,
-    types::{Controller, Decision, FailureAction, Service, Task, TaskState, Trial, TrialState},
+    types::{Controller, Decision, FailureAction, Task, TaskState, Trial, TrialState},
 };
 
-use super::{Context, apply, restart, update, wait_for_node};
+use super::{
+    Context, apply, restart,
+    trial::{enter, wanted_canaries},
+    update, wait_for_node,
+};
 use crate::scheduler::Placements;
 pub use clock::{TrialClock, TrialVerdict};
-use requests::enter;
-pub(crate) use requests::{begin, end, on_update, promote, retry};
-pub(crate) use rules::{canaries_of, check, check_failed_trial, check_trial};
 
 /// The next step of a trial.
 #[derive(Debug, Default)]
@@ -182,13 +181,6 @@ fn keep_up(context: Context<'_>, trial: Trial, current: &[&Task], stale: &[&Task
         adopted: Vec::new(),
         turn: (state != trial.state).then_some(Turn::Enter(state)),
     }
-}
-
-/// How many canaries a trial of the service has.
-pub(crate) fn wanted_canaries(service: &Service) -> usize {
-    let count = canaries_of(&service.spec).map_or(0, |canaries| canaries.count);
-    let replicas = service.spec.mode.concurrent_tasks().unwrap_or(0);
-    usize::try_from(count.min(replicas)).unwrap_or(usize::MAX)
 }
 
 /// The consequence of a canary's state, if that is a failure.

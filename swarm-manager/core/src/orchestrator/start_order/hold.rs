@@ -7,7 +7,7 @@ use swarm_model::{
     types::{Controller, Decision, Service, ServiceMode, ServiceSpec, StartHold},
 };
 
-use crate::orchestrator::canary;
+use crate::orchestrator::trial;
 
 /// Holds the first rollout of a new service.
 pub(crate) fn on_create(service: &mut Service, now: Timestamp) {
@@ -33,7 +33,7 @@ pub(crate) fn on_update(before: &Service, service: &mut Service, is_forced: bool
 
     let is_needed = |hold: &StartHold| hold.in_force.is_some() || has_dependencies(service);
     service.start_hold = next(before, service, is_forced, now).filter(is_needed);
-    canary::on_update(before, service, now);
+    trial::on_update(before, service, now);
     if service.start_hold.is_none() || service.open_trial().is_some() {
         // They have never run. A rollback must not take them past the start order, and ends a trial.
         service.waiting_specs.clear();
@@ -42,7 +42,7 @@ pub(crate) fn on_update(before: &Service, service: &mut Service, is_forced: bool
 
 /// Lets the rollout begin.
 pub(super) fn release(service: &mut Service, now: Timestamp) {
-    canary::end(service, now);
+    trial::end(service, now);
     if service
         .start_hold
         .take()
@@ -56,7 +56,7 @@ pub(super) fn release(service: &mut Service, now: Timestamp) {
 
 /// Ends the wait of a service that is rolled back.
 pub(crate) fn cancel(service: &mut Service, now: Timestamp) {
-    canary::end(service, now);
+    trial::end(service, now);
     if service.start_hold.take().is_some() {
         let message = "a rollback has ended the wait";
         service.settle(now, Decision::done(Controller::Start, "cancelled", message));
@@ -82,7 +82,7 @@ pub(crate) fn repair(service: &mut Service, change: impl Fn(&mut ServiceSpec)) {
 }
 
 fn has_canaries(service: &Service) -> bool {
-    canary::canaries_of(&service.spec).is_some()
+    trial::canaries_of(&service.spec).is_some()
 }
 
 pub(super) fn has_dependencies(service: &Service) -> bool {

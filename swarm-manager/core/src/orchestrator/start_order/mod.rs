@@ -26,7 +26,7 @@ use swarm_model::{
     },
 };
 
-use super::{barrier::Barrier, canary};
+use super::{barrier::Barrier, trial};
 pub(crate) use conditions::{deadline, mismatch};
 pub(crate) use hold::{cancel, on_create, on_update, repair};
 
@@ -88,7 +88,7 @@ pub(super) fn advance(draft: &mut Draft<'_>, id: &ServiceId, barrier: &mut Barri
     if is_released {
         hold::release(&mut service, now);
     } else {
-        canary::begin(&mut service, now);
+        trial::begin(&mut service, now);
     }
     draft.put_service(service);
     is_released

@@ -1,4 +1,7 @@
-//! The changes of a trial's state, with the decisions that explain them.
+//! The changes of a trial's state, with the decisions that explain them. [`super::canary`] makes
+//! the tasks follow it.
+
+mod rules;
 
 use alloc::{format, string::String};
 
@@ -9,7 +12,7 @@ use swarm_model::{
     types::{Controller, Decision, Service, Trial, TrialState},
 };
 
-use super::{canaries_of, wanted_canaries};
+pub(crate) use rules::{canaries_of, check, check_failed_trial, check_trial, wanted_canaries};
 
 /// Gives an update whose rollout is held its trial. Canaries that run stay, unless it replaces them.
 pub(crate) fn on_update(before: &Service, service: &mut Service, now: Timestamp) {

@@ -18,6 +18,13 @@ pub(crate) fn canaries_of(spec: &ServiceSpec) -> Option<Canaries> {
     found.filter(|_| check(spec).is_ok())
 }
 
+/// How many canaries a trial of the service has.
+pub(crate) fn wanted_canaries(service: &Service) -> usize {
+    let count = canaries_of(&service.spec).map_or(0, |canaries| canaries.count);
+    let replicas = service.spec.mode.concurrent_tasks().unwrap_or(0);
+    usize::try_from(count.min(replicas)).unwrap_or(usize::MAX)
+}
+
 /// Refuses [`CANARY`] on a service whose releases cannot run side by side.
 pub(crate) fn check(spec: &ServiceSpec) -> Result<(), String> {
     let labels = &spec.annotations.labels;
