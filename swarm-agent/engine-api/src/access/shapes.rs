@@ -139,9 +139,6 @@ pub(crate) const SERVICE: Shape = shape!("ID CreatedAt UpdatedAt",
     "SleepStatus": shape!("State Since WokenAt view:WokenBy"),
     "UpdateStatus": shape!("State StartedAt CompletedAt view:Message"),
     "Trial": shape!("State Since Release"),
-    "view:Releases": shape!("Number Time Author Outcome Restores",
-        "Changes": shape!("Service Summary Details"),
-    ),
     "Decisions": shape!("Time Controller Action Outcome TaskID view:Message"),
 );
 
