@@ -65,9 +65,9 @@ pub(crate) fn update(
         let replaces_first = before.spec_version == 1 && !keeps_image;
         if !is_held {
             service.previous_spec = Some(before.spec.clone());
-            has_failed_before = is_open
-                && !is_other
-                && (update::is_paused(before) || is_untried(store, before, now));
+            let is_doubtful = || is_untried(store, before, now) && !runs_everywhere(store, before);
+            has_failed_before =
+                is_open && !is_other && (update::is_paused(before) || is_doubtful());
         } else if is_other && !replaces_first {
             service.waiting_specs.push(before.spec.clone());
             let surplus = service.waiting_specs.len().saturating_sub(MAX_WAITING);
@@ -281,6 +281,16 @@ fn is_open(store: &Store, service: &Service, now: Timestamp) -> bool {
         && service.start_hold.is_none()
         && !service.spec.mode.is_job()
         && (is_unfinished(store, service) || is_failing())
+}
+
+/// Whether every slot runs the current specification, and none has needed a second attempt.
+fn runs_everywhere(store: &Store, service: &Service) -> bool {
+    let tasks = store.tasks_of_service(&service.id);
+    tasks.filter(|task| task.is_wanted()).all(|task| {
+        task.status.state == TaskState::Running
+            && task.early_ends == 0
+            && !is_task_dirty(service, task, store.node(&task.node))
+    })
 }
 
 /// Whether two specifications differ at most in their notation and their credentials.

@@ -168,6 +168,18 @@ fn a_request_that_replaces_no_task_does_not_take_the_update_past_its_first_batch
 }
 
 #[test]
+fn a_release_that_runs_everywhere_is_the_target_of_a_rollback_before_its_monitor_ends() {
+    let (mut cluster, id) = started(&["n1"], 1);
+    for image in ["nginx:2", "nginx:3"] {
+        release(&mut cluster, &id, image);
+        cluster.pass(2 * SECOND);
+    }
+    cluster.roll_back(&id);
+    cluster.pass(10 * SECOND);
+    assert_eq!(cluster.images(&id), ["nginx:2"]);
+}
+
+#[test]
 fn a_crashed_task_gets_a_release_that_has_worked_before_its_turn() {
     let (mut cluster, id) = started(&["n1"], 3);
     let config = UpdateConfig {
