@@ -44,7 +44,7 @@ const COLUMNS: Column<Release>[] = [
     cell: (release) => (
       <span class="inline">
         <strong class="num">{release.Number}</strong>
-        {release.RollbackTarget && <Badge>rollback target</Badge>}
+        {release.RollbackTarget && <Badge>target</Badge>}
       </span>
     ),
   },
@@ -65,6 +65,7 @@ export function ReleasesCard({ stack }: { stack: string }): JSX.Element {
 
   const restore: Column<Release> = {
     title: "Rollback",
+    wide: true,
     cell: ({ Number: number }) =>
       number !== loaded.data?.[0]?.Number && (
         <button type="button" class="button quiet" onClick={() => setChosen(number)}>

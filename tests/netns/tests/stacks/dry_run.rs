@@ -85,10 +85,9 @@ fn a_plan_names_changes_and_their_consequences_and_changes_nothing() {
         version,
         "a deployment compares a secret without a write"
     );
-    assert_eq!(
-        deploy(&swarm, STACK, "--dry-run").unwrap(),
-        "run    shop_migrate: starts 1 task\n"
-    );
+    let again = deploy(&swarm, STACK, "--dry-run").unwrap();
+    let only_the_job = "run    shop_migrate: starts 1 task\nTo do exactly this, add --plan ";
+    assert!(again.starts_with(only_the_job), "{again}");
     for _ in 0..3 {
         swarm
             .run("service exec shop_worker wget -qO- http://api/")
