@@ -14,7 +14,7 @@ const MEMBER = "--label com.docker.stack.namespace=blog --replicas 0 --detach";
 const trial = (tab: Tab): Locator => tab.get("region", "Trial of blog_web");
 
 export async function isRefusedADeploymentThatWouldExceedItsPlan(tab: Tab): Promise<void> {
-  tab.tolerate(/^console: Failed to load resource: .* 4\d\d .*\/swarm\.v1\/stacks\/deploy$/);
+  tab.tolerate(/^console: Failed to load resource: .* 4\d\d .*\/swarm\.v1\/stacks\/(plan|deploy)$/);
   await tab.visit("/deploy/blog", "Deploy a stack");
   const networks = "networks: { default: { external: true, name: shop_default } }";
   await tab.get("textbox", "Stack file").fill(`services:\n  other: { image: "app:1" }\n${networks}\n`);
