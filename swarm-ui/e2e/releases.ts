@@ -56,7 +56,7 @@ export async function readsTheReleasesAndRollsBackAfterAPlan(tab: Tab): Promise<
 
   await releases.getByRole("button", { name: "Roll back" }).click();
   const dialog = tab.get("dialog");
-  await shows(dialog.getByRole("list", { name: "Steps" }), /update service blog_web.*app:1 -> app:2/s);
+  await shows(dialog.getByRole("list", { name: "Steps" }), /update service blog_web.*app:1\S* -> app:2/s);
   await examine(tab, "dialog-stack-rollback");
   assert.equal(await swarm(IMAGE), "app:1");
   await dialog.getByRole("button", { name: "Roll back" }).click();
