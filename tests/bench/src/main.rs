@@ -274,10 +274,15 @@ fn against_binaries(
         return Ok(report("volume-against", &rows));
     }
 
+    if matches!(options.name, Name::DryRun) {
+        let rows = dry_run::compare(builds, options.rounds)?;
+        return Ok(report("dry-run-against", &rows));
+    }
+
     let is_overlay = matches!(options.name, Name::Overlay);
     anyhow::ensure!(
         is_overlay,
-        "only overlay, scale and volume take --baseline-agent"
+        "only overlay, scale, volume and dry-run take --baseline-agent"
     );
     let rows = baseline::measure(&builds, options.rounds)?;
     Ok(report("overlay-against", &rows))

@@ -56,7 +56,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "PATH")]
     other: Option<PathBuf>,
     /// Compare with this git revision, or with the two binaries in this directory (overlay, scale,
-    /// volume); or with this eBPF object, which may be repeated (programs, xdp)
+    /// volume, dry-run); or with this eBPF object, which may be repeated (programs, xdp)
     #[arg(long, value_name = "COMMIT|DIRECTORY|FILE")]
     against: Vec<String>,
     /// Measure binaries built without optimisation, to try the benchmark itself
@@ -202,8 +202,8 @@ fn check_against(name: &str, against: &[String]) -> anyhow::Result<()> {
         return Ok(());
     }
     anyhow::ensure!(
-        against.is_empty() || ["overlay", "scale", "volume"].contains(&name),
-        "the benchmark {name} does not take --against: only overlay, scale, volume, programs and xdp do"
+        against.is_empty() || ["overlay", "scale", "volume", "dry-run"].contains(&name),
+        "the benchmark {name} does not take --against: only overlay, scale, volume, dry-run, programs and xdp do"
     );
     anyhow::ensure!(against.len() <= 1, "{name} takes --against only once");
     Ok(())
@@ -251,7 +251,7 @@ mod tests {
             (
                 "datapath",
                 &["main"],
-                "the benchmark datapath does not take --against: only overlay, scale, volume, programs and xdp do",
+                "the benchmark datapath does not take --against: only overlay, scale, volume, dry-run, programs and xdp do",
             ),
         ] {
             let against: Vec<_> = against.iter().copied().map(str::to_owned).collect();

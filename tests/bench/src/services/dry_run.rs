@@ -1,5 +1,5 @@
-//! A stack of 100 running services: the plan of a change of all of them, the cost of recording a
-//! release, and the history. No registry is asked.
+//! A stack of 100 running services: the plan of a change of all of them, and the history. With
+//! `--against` a build without a history, the cost of recording a release. No registry is asked.
 
 use std::{fmt::Write as _, fs, path::PathBuf, time::Instant};
 
@@ -60,7 +60,8 @@ fn row(name: &'static str, times: &[f64], peer: &'static str, value: Median, mos
     }
 }
 
-pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
+/// A swarm that runs the stack, and has a full history if its build keeps one.
+fn deployed(agent: PathBuf, manager: PathBuf) -> anyhow::Result<Swarm> {
     let plan = Plan {
         hosts: 2,
         underlay: Underlay::Switch,
@@ -75,18 +76,24 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         let listed = swarm.run("service ls --format={{.Replicas}}");
         listed.is_ok_and(|it| it.matches("1/1").count() == SERVICES)
     })?;
+    Ok(swarm)
+}
 
-    let [mut planned, mut recorded, mut unchanged, mut listed] = [const { Vec::new() }; 4];
-    for note in KEPT_RELEASES..KEPT_RELEASES + rounds {
-        let (time, printed) = deploy(&swarm, 2, note, "--dry-run")?;
+pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
+    let swarm = deployed(agent, manager)?;
+    let mut planned = Vec::new();
+    let mut listed = Vec::new();
+    for _ in 0..rounds {
+        let (time, printed) = deploy(&swarm, 2, 0, "--dry-run")?;
         let replaced = printed.matches("replaces 1 task, stop-first").count();
         anyhow::ensure!(replaced == SERVICES, "{printed}");
         planned.push(time);
-        recorded.push(deploy(&swarm, 1, note, "--detach")?.0);
-        unchanged.push(deploy(&swarm, 1, note, "--detach")?.0);
 
         let (time, printed) = timed(&swarm, "stack history --format={{.Release}} st")?;
-        anyhow::ensure!(printed.starts_with(&format!("{}\n", note + 1)), "{printed}");
+        anyhow::ensure!(
+            printed.starts_with(&format!("{KEPT_RELEASES}\n")),
+            "{printed}"
+        );
         listed.push(time);
     }
     Ok(vec![
@@ -98,13 +105,6 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
             1.0,
         ),
         row(
-            "recorded deployment",
-            &recorded,
-            "unchanged deployment",
-            Median::of(&unchanged),
-            RECORDING_TARGET,
-        ),
-        row(
             "history",
             &listed,
             "target",
@@ -112,4 +112,28 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
             1.0,
         ),
     ])
+}
+
+/// The same deployments with our agent and manager, and with those of a baseline, in turns.
+pub(crate) fn compare(builds: [(PathBuf, PathBuf); 2], rounds: u32) -> anyhow::Result<Vec<Row>> {
+    let [ours, baseline] = builds.map(|(agent, manager)| deployed(agent, manager));
+    let swarms = [ours?, baseline?];
+    let mut times = [Vec::new(), Vec::new()];
+    let mut order = [0, 1];
+    for note in KEPT_RELEASES..KEPT_RELEASES + rounds {
+        for build in order {
+            times[build].push(deploy(&swarms[build], 1, note, "--detach")?.0);
+        }
+        order.reverse();
+    }
+
+    let [ours, baseline] = times;
+    let name = "a new label for 100 services";
+    Ok(vec![row(
+        name,
+        &ours,
+        "baseline",
+        Median::of(&baseline),
+        RECORDING_TARGET,
+    )])
 }
