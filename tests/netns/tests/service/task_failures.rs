@@ -257,7 +257,11 @@ fn bad_services_say_what_is_wrong_and_removed_ones_leave_nothing() {
     }
     wait::until("everything to be gone", CONVERGE_TIMEOUT, || {
         let after = count()?;
-        ensure!(after == before, "first {before:?}\nnow {after:?}");
+        // The first count may include a file of a removed task that was about to go.
+        let mut hosts = before.iter().zip(&after);
+        let has_grown =
+            hosts.any(|(first, now)| now.iter().any(|(kind, count)| *count > first[kind]));
+        ensure!(!has_grown, "first {before:?}\nnow {after:?}");
         Ok(())
     })
     .unwrap();
