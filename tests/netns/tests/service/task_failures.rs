@@ -258,10 +258,12 @@ fn bad_services_say_what_is_wrong_and_removed_ones_leave_nothing() {
     wait::until("everything to be gone", CONVERGE_TIMEOUT, || {
         let after = count()?;
         // The first count may include a file of a removed task that was about to go.
-        let mut hosts = before.iter().zip(&after);
-        let has_grown =
-            hosts.any(|(first, now)| now.iter().any(|(kind, count)| *count > first[kind]));
-        ensure!(!has_grown, "first {before:?}\nnow {after:?}");
+        let is_as_before = before.iter().zip(&after).all(|(first, now)| {
+            let has_fewer_files = now["files"] < first["files"];
+            now.iter()
+                .all(|(kind, count)| *count == first[kind] || (*kind == "files" && has_fewer_files))
+        });
+        ensure!(is_as_before, "first {before:?}\nnow {after:?}");
         Ok(())
     })
     .unwrap();
