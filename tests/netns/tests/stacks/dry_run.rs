@@ -87,7 +87,10 @@ fn a_plan_names_changes_and_their_consequences_and_changes_nothing() {
     );
     let again = deploy(&swarm, STACK, "--dry-run").unwrap();
     let only_the_job = "run    shop_migrate: starts 1 task\nTo do exactly this, add --plan ";
-    assert!(again.starts_with(only_the_job), "{again}");
+    assert!(
+        again.starts_with(only_the_job) && again.lines().count() == 2,
+        "{again}"
+    );
     for _ in 0..3 {
         swarm
             .run("service exec shop_worker wget -qO- http://api/")
