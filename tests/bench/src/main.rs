@@ -46,7 +46,7 @@ struct Options {
     /// The manager's binary
     #[arg(long)]
     manager: PathBuf,
-    /// The agent to compare with, instead of the usual peers (overlay, scale)
+    /// The agent to compare with, instead of the usual peers (overlay, scale, volume, dry-run)
     #[arg(long, requires = "baseline_manager")]
     baseline_agent: Option<PathBuf>,
     /// The manager that belongs to it
