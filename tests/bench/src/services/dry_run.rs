@@ -68,6 +68,7 @@ fn deployed(agent: PathBuf, manager: PathBuf) -> anyhow::Result<Swarm> {
         agent,
         manager,
     };
+    wait::end_on_time();
     let swarm = Swarm::with_defaults(Lab::start(&plan)?, 1)?;
     for note in 0..KEPT_RELEASES {
         deploy(&swarm, 1, note, "--detach")?;
