@@ -7,6 +7,7 @@ import type {
   Plan,
   PlanReply,
   RebalancePlan,
+  Release,
   RollbackRequest,
   Service,
   ServiceSpec,
@@ -38,8 +39,22 @@ export class Relabelled extends ApiError {
   }
 }
 
-export function readService(id: string): Promise<Service> {
-  return getExact(`/services/${id}?insertDefaults=false`);
+/** A leader of 0.6.0 keeps no history. */
+async function readReleases(service: string): Promise<Release[]> {
+  try {
+    return await get<Release[]>(`${RELEASES}${query({ service })}`);
+  } catch (error) {
+    if (ApiError.from(error).status === 501) return [];
+    throw error;
+  }
+}
+
+export async function readService(id: string): Promise<Service> {
+  const [service, releases] = await Promise.all([
+    getExact<Service>(`/services/${id}?insertDefaults=false`),
+    readReleases(id),
+  ]);
+  return { ...service, Releases: releases };
 }
 
 function unpinned(image: string): string {

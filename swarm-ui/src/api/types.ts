@@ -168,7 +168,7 @@ export interface Service extends Stored {
   CronStatus?: { NextRun?: string; Delayed?: boolean; LastRun?: CronRun; LastSuccess?: string; UpdatedAt?: string };
   JobStatus?: { JobIteration: { Index?: number } };
   Trial?: Trial;
-  /** The newest is first. The list of services has none. */
+  /** The newest is first. Only `readService` provides them. */
   Releases?: Release[];
 }
 

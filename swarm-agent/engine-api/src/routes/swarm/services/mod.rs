@@ -105,8 +105,15 @@ pub(crate) async fn inspect(
     query: Query,
 ) -> HandlerResult {
     manager(&api).await?;
-    let (service, releases) =
-        tokio::join!(api.control.service(&id), releases::of_service(&api, &id));
+    // Clients ask for the defaults to show a service, and without them to change or watch it.
+    let releases = async {
+        if flag(&query, "insertDefaults") {
+            releases::of_service(&api, &id).await
+        } else {
+            Ok(Vec::new())
+        }
+    };
+    let (service, releases) = tokio::join!(api.control.service(&id), releases);
     let shown = visible(&service?, &query, &caller);
     ok(&Service {
         releases: releases?,
