@@ -147,6 +147,13 @@ fn a_rollback_has_the_health_checks_output_which_a_worker_does_not_get() {
     );
     let status = until_problems(worker, &[rolled_back]);
     assert!(!status.to_string().contains("no database"), "{status}");
+    // The same specification is no update while its rollout is under way.
+    wait::until("the end of the rollback", FINDING_TIMEOUT, || {
+        let state = swarm.run("service inspect --format={{.UpdateStatus.State}} app")?;
+        ensure!(state.trim() == "rollback_completed", "{state}");
+        Ok(())
+    })
+    .unwrap();
     swarm.run("service update --detach app").unwrap();
     until_problems(manager, &[]);
 }
