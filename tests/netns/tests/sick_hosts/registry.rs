@@ -218,5 +218,9 @@ fn a_credential_helper_starts_a_lost_hosts_task_whose_token_has_expired() {
     let lost = site.swarm.lab.host_mut(2);
     lost.containerd().unwrap().spawn().unwrap();
     lost.spawn_agent().unwrap();
-    site.until_healed();
+    // A warning about an event stands for five minutes.
+    site.until_healed_but(|problem| {
+        let cause = problem["Cause"].as_str().unwrap();
+        problem["Kind"] == "node-warning" && cause.contains("docker-credential-lab")
+    });
 }

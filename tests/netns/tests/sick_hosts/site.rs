@@ -68,10 +68,15 @@ impl Site {
 
     /// Waits until there is no problem, and checks that nothing was lost.
     pub(super) fn until_healed(&self) {
+        self.until_healed_but(|_| false);
+    }
+
+    /// The same, but some problems may outlast their cause.
+    pub(super) fn until_healed_but(&self, may_stay: impl Fn(&Value) -> bool) {
         let manager = self.swarm.manager();
         wait::until("the problems to end", NOTICED, || {
             let all = problems(manager)?;
-            ensure!(all.is_empty(), "{all:#?}");
+            ensure!(all.iter().all(&may_stay), "{all:#?}");
             Ok(())
         })
         .unwrap();
