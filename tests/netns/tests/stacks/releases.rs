@@ -65,6 +65,9 @@ impl Site {
     /// The release that has served each of so many POSTs.
     fn post(&self, count: usize) -> anyhow::Result<Vec<String>> {
         let mut curl = https::curl_command(&self.swarm.lab, &self.pebble, "root.pem");
+        // Over HTTP/2 a reply may overtake the body, and the server then resets the stream without an
+        // error (RFC 9113, 8.1). Debian 12's curl reports that as a failure.
+        curl.arg("--http1.1");
         let pages = run(curl.args([
             "--data",
             "order=1",
