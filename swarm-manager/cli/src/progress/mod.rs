@@ -278,7 +278,6 @@ impl Reducer {
                 lines.push(Line::lasting("", message));
                 return Ok(Verdict::Done);
             }
-            "completed" if !self.converged => return Ok(Verdict::Done),
             "paused" if service.cron_status.is_some() => {
                 let name = service.spec.name.clone();
                 return Err(ProgressError::RunFailed { name, message });
@@ -329,6 +328,14 @@ impl Reducer {
         self.stopping = tasks.iter().filter(is_removed).filter(is_stopping).count();
 
         let tasks: Vec<TaskView> = tasks.iter().map(TaskView::of).collect();
+        // An update can complete with failing tasks. It does not wait for the slots that scaling has
+        // added or removed meanwhile.
+        let is_completed =
+            (service.update_status.as_ref()).is_some_and(|it| it.state == "completed");
+        if is_completed && !self.converged && self.stopping == 0 && !has_new_slot(&tasks) {
+            return Ok(Verdict::Done);
+        }
+
         let view = View {
             service,
             tasks: &tasks,
@@ -480,6 +487,13 @@ impl TaskView {
     fn is_running(&self) -> bool {
         self.desired <= RUNNING && self.state == RUNNING
     }
+}
+
+/// Whether the first task of a replica's slot has yet to run.
+fn has_new_slot(tasks: &[TaskView]) -> bool {
+    let is_first = |task: &TaskView| tasks.iter().filter(|it| it.slot == task.slot).count() == 1;
+    let is_starting = |task: &TaskView| task.desired <= RUNNING && task.state < RUNNING;
+    (tasks.iter()).any(|task| task.slot != 0 && is_starting(task) && is_first(task))
 }
 
 fn obstacle(task: &Task) -> Option<ConditionKind> {

@@ -484,6 +484,25 @@ fn a_wait_without_progress_ends_with_its_cause_and_a_slow_task_has_no_deadline()
 }
 
 #[test]
+fn scaling_outlasts_the_update_that_completes_meanwhile() {
+    let verdict = |replicas, tasks: &[Value]| {
+        let mut service = service(replicas);
+        service["UpdateStatus"] = json!({"State": "completed"});
+        polls(&[(service, tasks.to_vec(), 0)]).1.unwrap()
+    };
+    let (kept, mut removed) = (task(1, "running"), task(2, "running"));
+    removed["DesiredState"] = json!("remove");
+    assert_eq!(verdict(1, &[kept.clone(), removed]), Verdict::Continue);
+    assert_eq!(
+        verdict(2, &[kept.clone(), task(2, "preparing")]),
+        Verdict::Continue
+    );
+
+    let restarted = [kept, task(2, "failed"), task(2, "preparing")];
+    assert_eq!(verdict(2, &restarted), Verdict::Done);
+}
+
+#[test]
 fn scaling_down_ends_when_the_removed_tasks_on_nodes_that_are_up_have() {
     let removed = |node: &str, state: &str| {
         let mut task = task(1, state);
