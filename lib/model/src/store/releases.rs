@@ -37,6 +37,12 @@ impl Store {
         self.revisions_between(release.clone(), next)
     }
 
+    /// Whether a release has changed the service with this name.
+    pub fn has_revision(&self, release: &ReleaseId, service: &str) -> bool {
+        let key = (release.clone(), service.into());
+        self.tables.revisions.get(&key).is_some()
+    }
+
     /// The revisions that a rollback can return to. Those of a history's oldest release hold a state
     /// that is no longer part of it.
     pub fn restorable_revisions(&self) -> impl Iterator<Item = &Revision> {

@@ -101,10 +101,9 @@ pub(super) fn takes_changes(store: &Store, release: &Release, now: Timestamp) ->
         ReleaseState::Open => OPEN_TIMEOUT,
         ReleaseState::Closed | ReleaseState::Abandoned | ReleaseState::Baseline => return false,
     };
-    let changes = store.revisions_in(&release.id);
-    let last = changes.map(|revision| revision.meta.updated_at).max();
-    now.end_of_pause(last.unwrap_or(release.at), timeout)
-        .is_some()
+    let is_recent = |at: Timestamp| now.end_of_pause(at, timeout).is_some();
+    let mut changes = store.revisions_in(&release.id);
+    is_recent(release.at) || changes.any(|revision| is_recent(revision.meta.updated_at))
 }
 
 /// Whether a client has opened the release, and has changed nothing yet.

@@ -186,10 +186,9 @@ impl Recorder<'_> {
     /// The release that takes this author's change of a service.
     fn joined_release(&self, scope: &ReleaseScope, service: &str) -> Option<&Release> {
         let latest = self.store.releases_of(scope).next_back()?;
-        let mut revisions = self.store.revisions_in(&latest.id);
         let is_joined = latest.author == self.author
             && takes_changes(self.store, latest, self.now)
-            && !revisions.any(|revision| revision.service == service);
+            && !self.store.has_revision(&latest.id, service);
         is_joined.then_some(latest)
     }
 
