@@ -150,6 +150,11 @@ pub trait Executor: ImageStore + fmt::Debug {
     }
 
     async fn list(&self) -> Result<Vec<Container>, Error>;
+    /// The name that each container was created with.
+    async fn names(&self) -> Result<BTreeMap<ContainerId, String>, Error> {
+        let all = self.list().await?.into_iter();
+        Ok(all.map(|it| (it.id, it.name)).collect())
+    }
     async fn inspect(&self, id: &ContainerId) -> Result<Container, Error>;
     /// Runs a command in a running container and collects what it prints.
     async fn exec(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecOutput, Error>;

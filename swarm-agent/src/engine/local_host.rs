@@ -1,13 +1,9 @@
 //! The type that implements the traits of the host, and what those implementations share.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use swarm_agent_core::datapath::Owner;
 use swarm_agent_executor as executor;
-use swarm_model::{
-    assignments::Assignment,
-    types::{Network, Task},
-};
+use swarm_model::assignments::Assignments;
 use tokio::sync::{Mutex, Notify};
 
 use crate::{
@@ -61,35 +57,9 @@ impl LocalHost {
         self.member.parts().facts.network_id(name)
     }
 
-    /// The tasks and networks that this node was last assigned. They have more about a container
-    /// than containerd does.
-    pub(super) fn assigned(&self) -> (BTreeMap<String, Task>, BTreeMap<String, Network>) {
-        let mut tasks = BTreeMap::new();
-        let mut networks = BTreeMap::new();
-        let assigned = self.member.parts().state.assignments();
-        for assignment in assigned.ok().flatten().unwrap_or_default().values() {
-            match assignment.clone() {
-                Assignment::Task(mut task) => {
-                    let (network, owner) =
-                        (&self.member.parts().network, Owner::Task(task.id.clone()));
-                    network.pools().complete(&owner, &mut task);
-                    tasks.insert(task.id.to_string(), task);
-                }
-                Assignment::Network(network) => {
-                    networks.insert(network.id.to_string(), network);
-                }
-                Assignment::Endpoint(_)
-                | Assignment::Service(_)
-                | Assignment::Peer(_)
-                | Assignment::ThisNode(_)
-                | Assignment::IngressAddress(_)
-                | Assignment::File(_)
-                | Assignment::Container(_)
-                | Assignment::Volume(_)
-                | Assignment::Holder(_)
-                | Assignment::Bans(_) => {}
-            }
-        }
-        (tasks, networks)
+    /// What this node was last assigned. It has more about a container than containerd does.
+    pub(super) fn assigned(&self) -> Assignments {
+        let stored = self.member.parts().state.assignments();
+        stored.ok().flatten().unwrap_or_default()
     }
 }

@@ -19,8 +19,7 @@ use crate::cluster::membership::failed;
 #[async_trait]
 impl Networks for LocalHost {
     async fn assigned_networks(&self) -> Result<Vec<Network>, HostError> {
-        let (_, networks) = self.assigned();
-        Ok(networks.into_values().collect())
+        Ok(self.assigned().networks().cloned().collect())
     }
 
     async fn local_networks(&self) -> Result<Vec<NetworkRecord>, HostError> {

@@ -5,6 +5,7 @@
 mod bans;
 mod containers;
 mod machine;
+mod parsed;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use swarm_model::{
 pub(crate) use self::bans::{BanList, BanScope};
 pub(crate) use self::containers::{CONTAINERS_DIRECTORY, ContainerDefinition};
 pub(crate) use self::machine::Machine;
+use self::parsed::Parsed;
 pub(crate) use self::tasks::{LocalTask, LocalTasks};
 use crate::host::interfaces::Announced;
 
@@ -160,6 +162,7 @@ pub(crate) struct StateDir {
     root: PathBuf,
     /// One writer of `node.json` at a time.
     writing: Arc<Mutex<()>>,
+    assignments: Arc<Parsed<Assignments>>,
 }
 
 impl StateDir {
@@ -174,6 +177,7 @@ impl StateDir {
         Self {
             root: root.to_owned(),
             writing: Arc::default(),
+            assignments: Arc::default(),
         }
     }
 
@@ -286,9 +290,12 @@ impl StateDir {
     pub(crate) fn assignments(&self) -> Result<Option<Assignments>, StateError> {
         let consequence =
             "tasks and packets stay as they are until a manager has sent the assignments again";
-        let all =
-            self.rebuildable::<Vec<(AssignmentKey, Assignment)>>("assignments.json", consequence)?;
-        Ok(all.map(|all| all.into_iter().collect()))
+        self.assignments
+            .of(&self.root.join("assignments.json"), || {
+                let all: Option<Vec<(AssignmentKey, Assignment)>> =
+                    self.rebuildable("assignments.json", consequence)?;
+                Ok(all.map(|all| all.into_iter().collect()))
+            })
     }
 
     /// The file that stores the assignments, except for secrets and configs: those never touch the

@@ -29,10 +29,7 @@ fn write_release(dir: &Path) -> io::Result<()> {
 #[test]
 fn the_files_of_every_release_mean_what_they_meant() {
     for dir in releases("agent", write_release).unwrap() {
-        let state = StateDir {
-            root: dir.clone(),
-            writing: Arc::default(),
-        };
+        let state = StateDir::at(&dir);
         let now = [
             ("node.json", serde_json::to_value(state.node().unwrap())),
             (

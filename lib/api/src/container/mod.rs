@@ -358,16 +358,26 @@ impl Container {
 /// Finds a container by its identifier, its name (with or without a slash), or a prefix that only
 /// one identifier has.
 pub fn find<'a>(containers: &'a [Container], reference: &str) -> Result<&'a Container, HttpError> {
-    let name = reference.strip_prefix('/').unwrap_or(reference);
-    let exact = containers
-        .iter()
-        .find(|container| container.id == reference || container.name == name);
+    find_by(containers, reference, |it| [&it.id, &it.name])
+}
+
+/// [`find`] among anything that has an identifier and a name.
+pub fn find_by<'a, T>(
+    containers: &'a [T],
+    reference: &str,
+    id_and_name: impl Fn(&'a T) -> [&'a str; 2],
+) -> Result<&'a T, HttpError> {
+    let wanted_name = reference.strip_prefix('/').unwrap_or(reference);
+    let exact = containers.iter().find(|container| {
+        let [id, name] = id_and_name(container);
+        id == reference || name == wanted_name
+    });
     if let Some(container) = exact {
         return Ok(container);
     }
-    let mut matches = containers
-        .iter()
-        .filter(|container| !reference.is_empty() && container.id.starts_with(reference));
+    let mut matches = containers.iter().filter(|container| {
+        !reference.is_empty() && id_and_name(container)[0].starts_with(reference)
+    });
     match (matches.next(), matches.next()) {
         (Some(container), None) => Ok(container),
         (Some(_), Some(_)) => Err(HttpError::invalid(format!(

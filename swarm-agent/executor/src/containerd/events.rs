@@ -24,12 +24,32 @@ use crate::{Error, Timestamp};
 
 const EXIT_TOPIC: &str = "/tasks/exit";
 const OOM_TOPIC: &str = "/tasks/oom";
+/// Events that change a container's object, and its task. Those of exec processes are left out.
+const RECORD_TOPICS: [&str; 3] = [
+    "/containers/create",
+    "/containers/update",
+    "/containers/delete",
+];
+const TASK_TOPICS: [&str; 5] = [
+    "/tasks/create",
+    "/tasks/start",
+    "/tasks/paused",
+    "/tasks/resumed",
+    "/tasks/delete",
+];
 const MARKER_TOPIC: &str = "/swarm/marker";
 const MARKER_TYPE: &str = "swarm.marker";
 /// Until the subscription is known to be live.
 const MARKER_INTERVAL: Duration = Duration::from_millis(50);
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const LAST_DELAY: Duration = Duration::from_secs(3);
+
+/// The first field of each event of [`RECORD_TOPICS`] and [`TASK_TOPICS`].
+#[derive(Clone, PartialEq, Message)]
+struct Subject {
+    #[prost(string, tag = "1")]
+    container_id: String,
+}
 
 impl Engine {
     /// Watches containerd until the task is aborted.
@@ -66,9 +86,10 @@ impl Engine {
         delay: &mut Duration,
     ) -> Result<(), Error> {
         let namespace = &engine.config.namespace;
-        let filters = [EXIT_TOPIC, OOM_TOPIC, MARKER_TOPIC]
+        let topics = [EXIT_TOPIC, OOM_TOPIC, MARKER_TOPIC].into_iter();
+        let filters = (topics.chain(RECORD_TOPICS).chain(TASK_TOPICS))
             .map(|topic| format!("namespace=={namespace},topic==\"{topic}\""))
-            .into();
+            .collect();
         let request = engine.api.request(SubscribeRequest { filters });
         let failed = || engine.api.failed("subscribe to events");
         let response = engine
@@ -78,27 +99,43 @@ impl Engine {
             .await
             .map_err(failed())?;
         let mut stream = response.into_inner();
-        let mut is_live = false;
+        let mut watched = None;
         while let Some(envelope) = stream.message().await.map_err(failed())? {
             if envelope.topic == MARKER_TOPIC {
                 let ours = envelope
                     .event
                     .is_some_and(|event| event.value == marker.as_bytes());
-                if ours && !is_live {
-                    is_live = true;
+                if ours && watched.is_none() {
                     live.notify_one();
                     *delay = FIRST_DELAY;
                     engine.resync().await?;
                     engine.monitor_running().await?;
+                    // Only now, because no event is read during the two calls above.
+                    watched = Some(engine.containers.watched());
                     engine.events.publish(Event::Resynced);
                 }
             } else if envelope.topic == OOM_TOPIC {
                 Self::on_oom(engine, &envelope);
-            } else {
+            } else if envelope.topic == EXIT_TOPIC {
                 Self::on_exit(engine, &envelope);
+            } else {
+                engine.on_change(&envelope);
             }
         }
         Ok(())
+    }
+
+    fn on_change(&self, envelope: &Envelope) {
+        let event = envelope.event.as_ref();
+        let subject = event.and_then(|event| Subject::decode(event.value.as_slice()).ok());
+        let Some(id) = subject.and_then(|it| ContainerId::new(it.container_id).ok()) else {
+            return;
+        };
+        if RECORD_TOPICS.contains(&envelope.topic.as_str()) {
+            self.containers.invalidate_record(&id);
+        } else {
+            self.containers.invalidate_task(&id);
+        }
     }
 
     async fn publish_until(&self, marker: &str, live: &Notify) -> Result<(), Error> {
@@ -141,6 +178,7 @@ impl Engine {
         let Ok(id) = ContainerId::new(exit.container_id) else {
             return;
         };
+        engine.containers.invalidate_task(&id);
         let engine = Arc::clone(engine);
         tokio::spawn(async move {
             let at = timestamp(exit.exited_at);

@@ -230,7 +230,7 @@ impl Executor for ContainerdExecutor {
     async fn start(&self, id: &ContainerId) -> Result<u32, Error> {
         let (engine, id) = (Arc::clone(&self.engine), id.clone());
         let starting = async move {
-            let (pid, record) = engine.start(&id).await?;
+            let (pid, record) = Box::pin(engine.start(&id)).await?;
             engine.health.monitor(&id, record);
             Ok(pid)
         };
@@ -339,6 +339,10 @@ impl Executor for ContainerdExecutor {
         let containers = self.engine.containers.list().await?;
         let with_health = |container| self.engine.health.add_to(container);
         Ok(containers.into_iter().map(with_health).collect())
+    }
+
+    async fn names(&self) -> Result<BTreeMap<ContainerId, String>, Error> {
+        self.engine.containers.names().await
     }
 
     async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {

@@ -1,6 +1,7 @@
 //! Containers go on while the agent or containerd does not, and nothing that happened is forgotten.
 
 mod lost_replies;
+mod outside_changes;
 mod power_cut;
 
 use futures::StreamExt;

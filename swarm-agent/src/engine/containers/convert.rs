@@ -8,8 +8,9 @@ use swarm_agent_net::Mac;
 use swarm_api::container::{
     Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState, TASK_ID_LABEL,
 };
+use swarm_model::assignments::Assignments;
 use swarm_model::sub_interface::Parent;
-use swarm_model::types::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task, TaskState};
+use swarm_model::types::{Mount, MountKind, NodeNetwork, PortConfig, Task, TaskState};
 
 /// The ports of this node that lead to a container. On the node's own network there are none.
 fn host_ports(task: Option<&Task>, state: &ContainerState) -> Vec<PortConfig> {
@@ -23,7 +24,7 @@ fn host_ports(task: Option<&Task>, state: &ContainerState) -> Vec<PortConfig> {
 pub(super) fn container(
     found: executor::Container,
     task: Option<&Task>,
-    networks: &BTreeMap<String, Network>,
+    assigned: &Assignments,
 ) -> Container {
     let (state, error) = state(&found.status);
     let mut spec = found.spec;
@@ -46,7 +47,7 @@ pub(super) fn container(
         health_plan: found.health_plan,
         health: found.health,
         labels: spec.labels.clone(),
-        networks: task.map_or_default(|task| attachments(task, networks)),
+        networks: task.map_or_default(|task| attachments(task, assigned)),
         network_ids: BTreeMap::new(),
         node_network: match task.and_then(|task| task.spec.node_network) {
             _ if found.host_network => NodeNetwork::Host,
@@ -116,9 +117,9 @@ fn state(status: &Status) -> (ContainerState, String) {
     }
 }
 
-fn attachments(task: &Task, networks: &BTreeMap<String, Network>) -> Vec<ContainerNetwork> {
+fn attachments(task: &Task, assigned: &Assignments) -> Vec<ContainerNetwork> {
     let of = |index: usize, attached: &swarm_model::types::Attachment| {
-        let network = networks.get(attached.network.as_str());
+        let network = assigned.network(&attached.network);
         let parent = network.and_then(|it| Parent::of(it.id.as_str(), &it.spec));
         let is_routed = parent.is_some_and(|it| it.mode.is_routed());
         ContainerNetwork {

@@ -25,8 +25,10 @@ pub(super) fn events(host: LocalHost) -> BoxStream<'static, Event> {
     let begin = async move {
         let mut present = host.executor().list().await.unwrap_or_default();
         present.retain(|found| !host.containers.is_standalone(&found.id));
-        let ids: Vec<_> = present.iter().map(|found| found.id.clone()).collect();
-        let known = ids.into_iter().zip(host.describe(present)).collect();
+        let assigned = host.assigned();
+        let known = (present.into_iter())
+            .map(|found| (found.id.clone(), host.describe(found, &assigned)))
+            .collect();
         let watcher = Watcher {
             host,
             source,
@@ -139,8 +141,8 @@ impl Watcher {
     async fn container(&mut self, id: &ContainerId) -> Option<&mut Container> {
         if !self.known.contains_key(id) {
             let found = self.host.executor().inspect(id).await.ok()?;
-            self.known
-                .insert(id.clone(), self.host.describe(vec![found]).pop()?);
+            let described = self.host.describe(found, &self.host.assigned());
+            self.known.insert(id.clone(), described);
         }
         self.known.get_mut(id)
     }

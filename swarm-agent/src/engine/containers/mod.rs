@@ -22,12 +22,17 @@ use swarm_api::{
         archive::{CopyOptions, PathChange, PathStat},
         attach::AttachOptions,
         exec::ExecCreate,
-        find,
+        find_by,
         stats::{ResourceUsage, Top},
     },
     json::enum_names::EnumName as _,
     logs::LogQuery,
     system::events::Event,
+};
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Assignments},
+    id::TaskId,
+    types::Task,
 };
 use tokio::sync::mpsc;
 
@@ -51,27 +56,53 @@ impl LocalHost {
         }
     }
 
-    /// Containers with what their tasks or their definitions say about them.
-    fn describe(&self, all: Vec<executor::Container>) -> Vec<Container> {
-        let (tasks, networks) = self.assigned();
-        let describe = |found: executor::Container| {
-            if let Some(entry) = self.containers.get(&found.id) {
-                return self.with_plugin_endpoints(standalone::container(found, &entry));
+    /// The container that a client means by a name, an identifier or the beginning of one.
+    async fn resolve(&self, reference: &str) -> Result<ContainerId, HostError> {
+        if let Some(entry) = self.containers.find(reference) {
+            return Ok(entry.id().clone());
+        }
+        let names = self.executor().names().await;
+        let names = names.map_err(|error| failed("listing containers", &error))?;
+        let mut known = Vec::from_iter(names);
+        known.retain(|(id, _)| !self.containers.is_being_created(id));
+        for (id, name) in &mut known {
+            // A standalone container may have been renamed.
+            if let Some(entry) = self.containers.get(id) {
+                *name = entry.read(|state| state.record.name.clone());
             }
-            let label = found.spec.labels.get(swarm_api::container::TASK_ID_LABEL);
-            let task = label.and_then(|id| tasks.get(id));
-            let owner = label.and_then(|id| id.parse().ok()).map(Owner::Task);
-            let mut shown = container(found, task, &networks);
-            shown
-                .networks
-                .extend(owner.and_then(|owner| self.on_bridge(&shown, &owner)));
-            if shown.networks.is_empty() && shown.state != ContainerState::Created {
-                let name = shown.node_network.api_name();
-                shown.network_ids = [(name.to_owned(), self.network_id(name))].into();
-            }
-            self.with_plugin_endpoints(shown)
+        }
+        let (id, _) = find_by(&known, reference, |(id, name)| [id.as_str(), name])?;
+        Ok(id.clone())
+    }
+
+    /// A container with what its task or its definition says about it.
+    fn describe(&self, found: executor::Container, assigned: &Assignments) -> Container {
+        if let Some(entry) = self.containers.get(&found.id) {
+            return self.with_plugin_endpoints(standalone::container(found, &entry));
+        }
+        let label = found.spec.labels.get(swarm_api::container::TASK_ID_LABEL);
+        let id: Option<TaskId> = label.and_then(|id| id.parse().ok());
+        let task = id.as_ref().and_then(|id| self.assigned_task(assigned, id));
+
+        let mut shown = container(found, task.as_ref(), assigned);
+        let on_bridge = id.and_then(|id| self.on_bridge(&shown, &Owner::Task(id)));
+        shown.networks.extend(on_bridge);
+        if shown.networks.is_empty() && shown.state != ContainerState::Created {
+            let name = shown.node_network.api_name();
+            shown.network_ids = [(name.to_owned(), self.network_id(name))].into();
+        }
+        self.with_plugin_endpoints(shown)
+    }
+
+    /// A task with the addresses that this node has chosen for it.
+    fn assigned_task(&self, assigned: &Assignments, id: &TaskId) -> Option<Task> {
+        let Assignment::Task(task) = assigned.get(&AssignmentKey::Task(id.clone()))? else {
+            return None;
         };
-        all.into_iter().map(describe).collect()
+        let mut task = task.clone();
+        let pools = self.member.parts().network.pools();
+        pools.complete(&Owner::Task(id.clone()), &mut task);
+        Some(task)
     }
 
     /// Says where the volumes of containers are on this host.
@@ -101,18 +132,20 @@ impl Containers for LocalHost {
             .await
             .map_err(|error| failed("listing containers", &error))?;
         found.retain(|container| !self.containers.is_being_created(&container.id));
-        let mut all = self.describe(found);
+        let assigned = self.assigned();
+        let describe = |found| self.describe(found, &assigned);
+        let mut all: Vec<Container> = found.into_iter().map(describe).collect();
         all.sort_by_key(|container| std::cmp::Reverse(container.created_at));
         self.find_volumes(&mut all).await?;
         Ok(all)
     }
 
     async fn container(&self, reference: &str) -> Result<Container, HostError> {
-        let Some(entry) = self.containers.find(reference) else {
-            return Ok(find(&self.containers().await?, reference)?.clone());
-        };
-        let found = self.executor().inspect(entry.id()).await;
-        let mut shown = standalone::container(found.map_err(container_error)?, &entry);
+        let found = self
+            .executor()
+            .inspect(&self.resolve(reference).await?)
+            .await;
+        let mut shown = self.describe(found.map_err(container_error)?, &self.assigned());
         self.find_volumes(std::slice::from_mut(&mut shown)).await?;
         Ok(shown)
     }

@@ -6,7 +6,10 @@ use swarm_api::{
     container::{self as api, Container, ContainerNetwork, ContainerState, Standalone},
     system::events::Event,
 };
-use swarm_model::standalone::networking::{ConnectedEndpoint, ConnectedInterface, EndpointConfig};
+use swarm_model::{
+    assignments::Assignments,
+    standalone::networking::{ConnectedEndpoint, ConnectedInterface, EndpointConfig},
+};
 use swarm_proto::now;
 
 use super::convert;
@@ -20,7 +23,7 @@ use crate::{
 pub(super) fn container(found: executor::Container, entry: &Entry) -> Container {
     let state = entry.read(State::clone);
     let is_paused = found.paused;
-    let mut shown = convert::container(found, None, &[].into());
+    let mut shown = convert::container(found, None, &Assignments::default());
     let mut failure = state.failure.clone();
     match (state.phase, &shown.state) {
         (Phase::Running { pid, started_at }, _) => {

@@ -250,12 +250,13 @@ impl Engine {
         let request = CreateContainerRequest {
             container: Some(object),
         };
-        match self
-            .api
-            .containers()
-            .create(self.api.request(request))
-            .await
-        {
+        let create = async {
+            self.api
+                .containers()
+                .create(self.api.request(request))
+                .await
+        };
+        match self.containers.change_record(id, create).await {
             Ok(_) => Ok(()),
             Err(status) if status.code() == Code::AlreadyExists => {
                 Err(Error::ContainerExists { id: id.clone() })

@@ -210,7 +210,8 @@ impl Engine {
         let mut attempts = CLEANUP_ATTEMPTS;
         loop {
             let request = self.api.request(delete.clone());
-            let deleted = unless_missing(self.api.tasks().delete(request).await);
+            let call = async { self.api.tasks().delete(request).await };
+            let deleted = unless_missing(self.containers.change_task(id, call).await);
             match deleted.map_err(self.api.failed("delete task")) {
                 Err(error) if is_dead_shim(&error) && attempts > 0 => attempts -= 1,
                 Err(error) => return Err(error),

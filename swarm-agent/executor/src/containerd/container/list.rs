@@ -1,7 +1,8 @@
 //! Lists containers with their state, which combines containerd's containers and tasks with the
 //! recorded history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 
@@ -17,32 +18,53 @@ use crate::spec::{ContainerId, uses_volume};
 impl ContainerStore {
     /// All containers, sorted by identifier. Their health is left for the monitors to add.
     pub(crate) async fn list(&self) -> Result<Vec<Container>, Error> {
-        let tasks = self.tasks_by_id().await?;
+        let (tasks, ()) = tokio::try_join!(self.cached_tasks().all(self), self.ping())?;
         let mut containers = Vec::new();
-        for stored in self.stored_containers().await? {
-            let Some(record) = Record::from_stored(&stored) else {
-                continue;
-            };
-            if let Ok(id) = ContainerId::new(stored.id.clone()) {
-                let mut container = self.container(&id, record, tasks.get(&stored.id));
-                // Recent versions of containerd do not list a task whose shim hangs.
-                if let Status::Lost { started_at } = container.status
-                    && self.is_running_by_history(&id)
-                    && let Some(Process { pid, .. }) = self.task(&id).await?
-                {
-                    container.status = Status::Running { pid, started_at };
-                }
-                containers.push(container);
-            }
+        for (id, record) in self.cached_records().all(self).await? {
+            containers.push(self.with_state(&id, record, tasks.get(&id)).await?);
         }
-        containers.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(containers)
     }
 
     /// One container, also without its health.
     pub(crate) async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
-        let (record, task) = tokio::join!(self.record(id), self.task(id));
-        Ok(self.container(id, record?, task?.as_ref()))
+        let (record, task, ()) = tokio::try_join!(
+            self.cached_records().get(self, id),
+            self.cached_tasks().get(self, id),
+            self.ping()
+        )?;
+        let record = record.ok_or_else(|| Error::NoSuchContainer { id: id.clone() })?;
+        self.with_state(id, record, task.as_ref()).await
+    }
+
+    /// The name of each container. No shim is asked.
+    pub(crate) async fn names(&self) -> Result<BTreeMap<ContainerId, String>, Error> {
+        let records = self.cached_records().all(self).await?.into_iter();
+        Ok(records
+            .map(|(id, record)| (id, record.setup.name.clone()))
+            .collect())
+    }
+
+    async fn with_state(
+        &self,
+        id: &ContainerId,
+        record: Arc<Record>,
+        task: Option<&Process>,
+    ) -> Result<Container, Error> {
+        let mut container = self.container(id, Arc::unwrap_or_clone(record), task);
+        // Recent versions of containerd do not list a task whose shim hangs.
+        if let Status::Lost { started_at } = container.status
+            && self.is_running_by_history(id)
+            && let Some(task) = self.task(id).await?
+        {
+            self.invalidate_task(id);
+            container.paused = is_paused(&task);
+            container.status = Status::Running {
+                pid: task.pid,
+                started_at,
+            };
+        }
+        Ok(container)
     }
 
     /// The IDs of the images of all containers.

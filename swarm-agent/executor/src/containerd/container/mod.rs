@@ -10,12 +10,13 @@
 //! | `unfinished` | operations in which a call has got no reply |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
-//! | `store`, `record`, `list` | what is stored about a container, its lock, and its state |
+//! | `store`, `record`, `list`, `cache` | what is stored about a container, its lock, and its state |
 //! | `exec` | exec processes and health checks |
 //! | `volumes` | volumes during a run, those of plugins, and those that outlive their task |
 //! | `filesystem` | disk usage; `docker cp`, `diff` and `commit` |
 
 pub(crate) mod attach;
+mod cache;
 pub(crate) mod create;
 pub(crate) mod exec;
 pub(crate) mod filesystem;

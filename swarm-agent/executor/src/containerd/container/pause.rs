@@ -21,7 +21,8 @@ impl Engine {
         }
         let container_id = id.to_string();
         let request = self.api.request(PauseTaskRequest { container_id });
-        let paused = self.api.tasks().pause(request).await;
+        let pause = async { self.api.tasks().pause(request).await };
+        let paused = self.containers.change_task(id, pause).await;
         paused.map_err(self.api.failed("pause task"))?;
         self.events.publish(Event::Paused { id: id.clone() });
         Ok(())
@@ -69,7 +70,8 @@ impl Engine {
     async fn resume_task(&self, id: &ContainerId) -> Result<(), Error> {
         let container_id = id.to_string();
         let request = self.api.request(ResumeTaskRequest { container_id });
-        let resumed = self.api.tasks().resume(request).await;
+        let resume = async { self.api.tasks().resume(request).await };
+        let resumed = self.containers.change_task(id, resume).await;
         resumed.map_err(self.api.failed("resume task"))?;
         self.events.publish(Event::Resumed { id: id.clone() });
         Ok(())

@@ -210,7 +210,8 @@ impl Engine {
             container_id: id.to_string(),
             exec_id: String::new(),
         };
-        match self.api.tasks().start(self.api.request(start)).await {
+        let start = async { self.api.tasks().start(self.api.request(start)).await };
+        match self.containers.change_task(id, start).await {
             Ok(response) => Ok(response.into_inner().pid),
             Err(status) => {
                 if !is_unanswered(&status) {
@@ -241,7 +242,8 @@ impl Engine {
         let mut attempts = CLEANUP_ATTEMPTS;
         loop {
             let request = self.api.request(create.clone());
-            match self.api.tasks().create(request).await {
+            let call = async { self.api.tasks().create(request).await };
+            match self.containers.change_task(id, call).await {
                 Err(status) if is_interrupted(&status) && attempts > 0 => attempts -= 1,
                 Err(status) => return Err(self.start_error(status)),
                 Ok(_) => return Ok(()),

@@ -1,6 +1,7 @@
 //! Reads what containerd and the state directory have of a container, and holds its lock.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use containerd_client::services::v1::snapshots::MountsRequest;
@@ -13,6 +14,7 @@ use swarm_executor_base::sys::keyed_lock::KeyedLock;
 use tokio::sync::OwnedMutexGuard;
 use tonic::Code;
 
+use super::cache::{Cache, Source, Values};
 use super::record::Record;
 use crate::Error;
 use crate::container_dir::{ContainerDir, ContainerDirs};
@@ -27,6 +29,19 @@ pub(crate) struct ContainerStore {
     api: Api,
     directories: ContainerDirs,
     locks: KeyedLock,
+    /// For lists and inspections. A step of a container's life asks containerd itself.
+    records: Cache<Arc<Record>>,
+    tasks: Cache<Process>,
+}
+
+/// Runs a function when it is dropped.
+#[must_use]
+pub(crate) struct OnDrop<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
 }
 
 impl ContainerStore {
@@ -35,7 +50,62 @@ impl ContainerStore {
             api,
             directories,
             locks: KeyedLock::default(),
+            records: Cache::default(),
+            tasks: Cache::default(),
         }
+    }
+
+    /// Keeps records and tasks in memory until the guard is dropped. Meanwhile the caller passes
+    /// each of containerd's events on.
+    pub(crate) fn watched(&self) -> OnDrop<impl FnMut()> {
+        let set = move |is_watched| {
+            self.records.set_watched(is_watched);
+            self.tasks.set_watched(is_watched);
+        };
+        set(true);
+        OnDrop(move || set(false))
+    }
+
+    pub(crate) fn invalidate_record(&self, id: &ContainerId) {
+        self.records.invalidate(id);
+    }
+
+    pub(crate) fn invalidate_task(&self, id: &ContainerId) {
+        self.tasks.invalidate(id);
+    }
+
+    /// Makes a call that changes a container's object. Its event may come after its reply.
+    pub(crate) async fn change_record<T>(
+        &self,
+        id: &ContainerId,
+        call: impl Future<Output = T>,
+    ) -> T {
+        let _also_if_cancelled = OnDrop(|| self.invalidate_record(id));
+        call.await
+    }
+
+    /// The same for a call that changes its task.
+    pub(crate) async fn change_task<T>(
+        &self,
+        id: &ContainerId,
+        call: impl Future<Output = T>,
+    ) -> T {
+        let _also_if_cancelled = OnDrop(|| self.invalidate_task(id));
+        call.await
+    }
+
+    pub(super) const fn cached_records(&self) -> &Cache<Arc<Record>> {
+        &self.records
+    }
+
+    pub(super) const fn cached_tasks(&self) -> &Cache<Process> {
+        &self.tasks
+    }
+
+    /// Fails if containerd does not reply, which a value from memory would hide.
+    pub(super) async fn ping(&self) -> Result<(), Error> {
+        let version = self.api.version().version(self.api.request(())).await;
+        version.map(drop).map_err(self.api.failed("version"))
     }
 
     /// Takes the lock by which the creation, start, end and removal of one container exclude each
@@ -143,5 +213,40 @@ impl ContainerStore {
             .into_iter()
             .map(|task| (task.id.clone(), task))
             .collect())
+    }
+}
+
+impl Source<Arc<Record>> for ContainerStore {
+    async fn read_all(&self) -> Result<Values<Arc<Record>>, Error> {
+        let own = |stored: Stored| {
+            let record = Arc::new(Record::from_stored(&stored)?);
+            Some((ContainerId::new(stored.id).ok()?, record))
+        };
+        let all = self.stored_containers().await?;
+        Ok(all.into_iter().filter_map(own).collect())
+    }
+
+    async fn read_one(&self, id: &ContainerId) -> Result<Option<Arc<Record>>, Error> {
+        match self.record(id).await {
+            Err(Error::NoSuchContainer { .. }) => Ok(None),
+            record => Ok(Some(Arc::new(record?))),
+        }
+    }
+}
+
+impl Source<Process> for ContainerStore {
+    async fn read_all(&self) -> Result<Values<Process>, Error> {
+        let all = self.tasks_by_id().await?.into_iter();
+        let own = all.filter_map(|(id, task)| Some((ContainerId::new(id).ok()?, task)));
+        Ok(own.collect())
+    }
+
+    async fn read_one(&self, id: &ContainerId) -> Result<Option<Process>, Error> {
+        self.task(id).await
+    }
+
+    /// No event says that a shim replies again, or that a pause has failed.
+    fn is_settled(task: &Process) -> bool {
+        !matches!(task.status(), TaskStatus::Unknown | TaskStatus::Pausing)
     }
 }

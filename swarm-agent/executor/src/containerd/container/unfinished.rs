@@ -107,7 +107,8 @@ impl Engine {
         snapshotter: &str,
     ) -> Result<(), Error> {
         let delete = DeleteContainerRequest { id: id.to_string() };
-        unless_missing(self.api.containers().delete(self.api.request(delete)).await)
+        let delete = async { self.api.containers().delete(self.api.request(delete)).await };
+        unless_missing(self.containers.change_record(id, delete).await)
             .map_err(self.api.failed("delete container"))?;
         self.remove_files(id, snapshotter).await
     }

@@ -53,7 +53,7 @@ impl Engine {
         }
         spec.value = oci::encode(&document)?;
         stored.spec = Some(spec);
-        self.replace_spec(stored).await
+        self.replace_spec(id, stored).await
     }
 
     /// The user by the account files as an earlier run has left them.

@@ -17,6 +17,7 @@ use prost_types::FieldMask;
 
 use crate::Error;
 use crate::containerd::Engine;
+use crate::spec::ContainerId;
 
 /// The extension of containerd's object with the runtime specification before the edits of any
 /// start. A container that has never had edits lacks it.
@@ -24,13 +25,14 @@ const BASE_SPEC: &str = "swarm.base-spec";
 
 impl Engine {
     /// Replaces the runtime specification and the extensions in one transaction.
-    async fn replace_spec(&self, stored: Stored) -> Result<(), Error> {
+    async fn replace_spec(&self, id: &ContainerId, stored: Stored) -> Result<(), Error> {
         let paths = ["spec", "extensions"].map(str::to_owned).into();
         let request = self.api.request(UpdateContainerRequest {
             container: Some(stored),
             update_mask: Some(FieldMask { paths }),
         });
-        let updated = self.api.containers().update(request).await;
+        let update = async { self.api.containers().update(request).await };
+        let updated = self.containers.change_record(id, update).await;
         updated
             .map(drop)
             .map_err(self.api.failed("update container"))

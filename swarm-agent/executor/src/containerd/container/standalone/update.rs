@@ -66,7 +66,7 @@ impl Engine {
             spec.value = oci::encode(&document)?;
         }
         stored.extensions.extend(record.to_extensions()?);
-        self.replace_spec(stored).await
+        self.replace_spec(id, stored).await
     }
 
     /// Succeeds as well if the container does not run, or exits meanwhile.
