@@ -7,7 +7,7 @@ use swarm_model::{
     assignments::{Assignment, Assignments, tasks},
     error::{Code, Reason},
     logs::query::{LogQuery, LogSource},
-    requests::{ClusterChange, TaskScope},
+    requests::{ClusterChange, ServiceSelection, TaskScope},
     types::{ClusterSpec, NodeDescription, NodeState, Role, Service, Task, TaskState, TaskStatus},
 };
 use swarm_proto::{
@@ -232,8 +232,8 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
         .hold_until("two tasks", |held| task_count(held) == 2)
         .await;
     agent.run_all().await;
-    let seen = |service: &Service| service.id == made.id;
-    assert!(control.services().await.unwrap().iter().any(seen));
+    let listed = control.services(ServiceSelection::ALL).await.unwrap();
+    assert!(listed.iter().any(|service| service.id == made.id));
     agent
         .hold_until("running tasks", |held| {
             held.values().filter(|item| is_running(item)).count() == 2
@@ -333,7 +333,8 @@ async fn three_managers_survive_the_death_of_their_leader() {
     })
     .await
     .unwrap();
-    let listed = third.control().services().await.unwrap();
+    let control = third.control();
+    let listed = control.services(ServiceSelection::ALL).await.unwrap();
     let names: Vec<&str> = listed
         .iter()
         .map(|service| service.spec.annotations.name.as_str())

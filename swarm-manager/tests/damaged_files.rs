@@ -6,7 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use swarm_model::{requests::ClusterChange, types::ClusterSpec};
+use swarm_model::{
+    requests::{ClusterChange, ServiceSelection},
+    types::ClusterSpec,
+};
 use swarm_proto::{MANAGER_FAILURE_FILE, client::Phase};
 use tempfile::TempDir;
 
@@ -95,7 +98,11 @@ async fn files_of_a_manager(keeps_log: bool) -> Files {
 
 async fn with_all_services(dir: TempDir, case: &str) -> Host {
     let host = Host::start_again(dir).await;
-    let services = host.control().services().await.unwrap();
+    let services = host
+        .control()
+        .services(ServiceSelection::ALL)
+        .await
+        .unwrap();
     assert_eq!(services.len(), SERVICES, "{case}");
     host
 }

@@ -10,6 +10,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use parking_lot::Mutex;
 use swarm_model::{
     error::ControlError,
+    requests::ServiceSelection,
     types::{ClusterSpec, Role},
 };
 use swarm_proto::client::ControlClient;
@@ -23,7 +24,7 @@ use crate::host::{
 async fn names(control: &ControlClient) -> Vec<String> {
     let services = within("the services", async {
         loop {
-            match control.services().await {
+            match control.services(ServiceSelection::ALL).await {
                 Ok(services) => return services,
                 Err(error) => assert!(error.message.contains("leader"), "{error}"),
             }

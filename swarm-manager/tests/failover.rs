@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use swarm_model::{
     assignments::{Assignments, tasks},
     error::ControlError,
-    requests::TaskScope,
+    requests::{ServiceSelection, TaskScope},
     types::{NodeDescription, Role, Service, TaskState, TaskStatus},
 };
 use swarm_proto::{
@@ -45,7 +45,7 @@ async fn written(control: &ControlClient, name: &str) -> Service {
 }
 
 async fn names(control: &ControlClient) -> Result<BTreeSet<String>, ControlError> {
-    let services = control.services().await?;
+    let services = control.services(ServiceSelection::ALL).await?;
     let names = services.into_iter().map(|one| one.spec.annotations.name);
     Ok(names.collect())
 }

@@ -9,7 +9,7 @@ use std::{
 
 use swarm_model::{
     error::{Code, ControlError, Reason},
-    requests::ClusterChange,
+    requests::{ClusterChange, ServiceSelection},
     types::{ClusterSpec, Node, NodeDescription, Reachability, Role},
 };
 use swarm_proto::{
@@ -155,7 +155,7 @@ async fn a_minority_refuses_reads_and_writes_quickly_and_rejoins() {
     let name = |service: &swarm_model::types::Service| service.spec.annotations.name.clone();
     let back = within("a response", async {
         loop {
-            if let Ok(services) = control.services().await {
+            if let Ok(services) = control.services(ServiceSelection::ALL).await {
                 return services;
             }
         }
@@ -293,7 +293,11 @@ async fn a_manager_that_restarts_at_a_new_address_is_reached_there() {
         },
     )
     .await;
-    let services = first.control().services().await.unwrap();
+    let services = first
+        .control()
+        .services(ServiceSelection::ALL)
+        .await
+        .unwrap();
     assert_eq!(services.len(), 1);
     third.stop().await;
 }
@@ -347,7 +351,14 @@ async fn a_manager_finds_the_members_that_joined_while_it_was_offline() {
     let spec = service("needs-both", 0);
     let made = Box::pin(needs_both.create_service(&spec));
     within("a write", made).await.unwrap();
-    assert_eq!(away.control().services().await.unwrap().len(), 1);
+    assert_eq!(
+        away.control()
+            .services(ServiceSelection::ALL)
+            .await
+            .unwrap()
+            .len(),
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use swarm_model::{
     ca::SigningRoot,
-    requests::{ClusterChange, TaskScope, TokenRotation},
+    requests::{ClusterChange, ServiceSelection, TaskScope, TokenRotation},
 };
 
 use super::{ConvertError, Wire, read, required};
@@ -63,6 +63,20 @@ impl Wire for ClusterChange {
             },
             root: (root != SigningRoot::default()).then_some(root),
         })
+    }
+}
+
+impl Wire for ServiceSelection {
+    type Message = wire::ListServicesRequest;
+
+    fn to_wire(&self) -> Self::Message {
+        let Self { ids, names, labels } = self.clone();
+        wire::ListServicesRequest { ids, names, labels }
+    }
+
+    fn from_wire(message: Self::Message) -> Result<Self, ConvertError> {
+        let wire::ListServicesRequest { ids, names, labels } = message;
+        Ok(Self { ids, names, labels })
     }
 }
 

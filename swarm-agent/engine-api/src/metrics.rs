@@ -25,7 +25,7 @@ use swarm_api::{
     },
 };
 use swarm_model::{
-    requests::{Problem, ProblemKind, TaskScope},
+    requests::{Problem, ProblemKind, ServiceSelection, TaskScope},
     time::Timestamp,
     types::{FileKind, Service, ServiceMode, Volume},
 };
@@ -286,7 +286,7 @@ async fn cluster(
     );
     metrics.add_states(&nodes?, &api.control.tasks(TaskScope::All).await?);
     add_standbys(&api.control.volumes().await?, metrics);
-    let services = api.control.services().await?;
+    let services = api.control.services(ServiceSelection::ALL).await?;
     for (name, help, count) in [
         ("services", "services", services.len()),
         ("networks", "networks", api.control.networks().await?.len()),

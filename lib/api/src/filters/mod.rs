@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use swarm_go::regexp;
+use swarm_model::requests::has_label;
 use swarm_model::types::Labels;
 
 use crate::{HttpError, network::NetworkResource};
@@ -18,7 +19,7 @@ mod swarm;
 pub use containers::{CONTAINERS, ContainerFilters};
 pub(crate) use host::time;
 pub use host::{IMAGES, PRUNE, SEARCH, VOLUMES, image, prunable, search, volume};
-pub use swarm::{FILES, NODES, SERVICES, TASKS, TaskFilters, file, node, service};
+pub use swarm::{FILES, NODES, SERVICES, ServiceFilters, TASKS, TaskFilters, file, node};
 
 /// The values of one filter in both JSON forms.
 #[derive(Deserialize)]
@@ -98,12 +99,8 @@ impl Filters {
 
     /// Whether the labels match all values of the filter, which have the form `k` or `k=v`.
     pub(crate) fn labels(&self, kind: &str, labels: &Labels) -> bool {
-        self.values(kind).is_none_or(|mut values| {
-            values.all(|value| match value.split_once('=') {
-                None => labels.contains_key(value),
-                Some((key, wanted)) => labels.get(key).is_some_and(|found| found == wanted),
-            })
-        })
+        self.values(kind)
+            .is_none_or(|mut values| values.all(|value| has_label(labels, value)))
     }
 }
 

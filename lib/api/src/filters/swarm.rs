@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use swarm_model::{
     id::{NodeId, ServiceId},
+    requests::ServiceSelection,
     rollout::is_task_dirty,
     types::{self, Labels, Role, ServiceMode, TaskState},
 };
@@ -37,19 +38,41 @@ pub fn node(filters: &Filters, node: &types::Node) -> bool {
 /// Filters of `/services`.
 pub const SERVICES: &[&str] = &["id", "label", "mode", "name", "runtime"];
 
-/// Whether a service matches.
-pub fn service(filters: &Filters, service: &types::Service) -> bool {
-    let mode = match service.spec.mode {
-        ServiceMode::Replicated { .. } => "replicated",
-        ServiceMode::Global => "global",
-        ServiceMode::ReplicatedJob { .. } => "replicated-job",
-        ServiceMode::GlobalJob => "global-job",
-    };
-    filters.prefix("id", service.id.as_str())
-        && filters.prefix("name", &service.spec.annotations.name)
-        && filters.labels("label", &service.spec.annotations.labels)
-        && filters.exact("mode", mode)
-        && filters.exact("runtime", "container")
+/// Filters of services.
+#[derive(Clone, Debug)]
+pub struct ServiceFilters {
+    filters: Filters,
+    /// Those that a manager can apply.
+    pub selection: ServiceSelection,
+}
+
+impl ServiceFilters {
+    /// Takes filters that were parsed with [`SERVICES`].
+    pub fn new(filters: Filters) -> Self {
+        let values = |kind| {
+            let values = filters.values(kind).into_iter().flatten();
+            values.map(str::to_owned).collect()
+        };
+        let selection = ServiceSelection {
+            ids: values("id"),
+            names: values("name"),
+            labels: values("label"),
+        };
+        Self { filters, selection }
+    }
+
+    /// Whether a service matches.
+    pub fn matches(&self, service: &types::Service) -> bool {
+        let mode = match service.spec.mode {
+            ServiceMode::Replicated { .. } => "replicated",
+            ServiceMode::Global => "global",
+            ServiceMode::ReplicatedJob { .. } => "replicated-job",
+            ServiceMode::GlobalJob => "global-job",
+        };
+        self.selection.matches(service)
+            && self.filters.exact("mode", mode)
+            && self.filters.exact("runtime", "container")
+    }
 }
 
 /// Filters of `/tasks`.

@@ -42,7 +42,7 @@ pub mod prelude {
         requests::{
             ApiCertificate, BackupChange, BackupChanged, BackupReport, ClusterChange, Deployment,
             DeploymentPlan, Grant, Leftover, OpenedRelease, Preview, RebalancePlan, ReleaseRow,
-            Rotation, ServiceCounts, StackRollback, TaskScope, VolumeChange,
+            Rotation, ServiceCounts, ServiceSelection, StackRollback, TaskScope, VolumeChange,
         },
         types::{
             BanChange, BanOutcome, BanShard, Cluster, FileKind, FileSpec, Network, NetworkSpec,
@@ -96,9 +96,9 @@ macro_rules! control_calls {
 
             // Services and tasks.
 
-            /// Gets all services.
-            list services() -> Vec<Service>
-                = list_services(Empty {}) in ListServicesStream;
+            /// Gets the selected services, or all of them from a leader of 0.6.0.
+            list services(selection: &ServiceSelection) -> Vec<Service>
+                = list_services(ListServicesRequest(selection)) in ListServicesStream;
 
             /// Gets the task counts of all services.
             list service_counts() -> Vec<ServiceCounts>

@@ -14,6 +14,7 @@ mod problem;
 mod public_error;
 mod releases;
 mod replies;
+mod selection;
 mod store_errors;
 
 pub use advice::{Advice, Word};
@@ -39,4 +40,5 @@ pub use replies::{
     ApiCertificate, Grant, PlacedTasks, PlannedMove, Preview, RebalancePlan, RefusedNodes,
     RotatedService, Rotation, SecretReply, ServiceCounts, StayingService,
 };
+pub use selection::{ServiceSelection, has_label};
 pub use store_errors::{LOSS_OF_QUORUM, last_manager};

@@ -2,6 +2,7 @@
 
 use swarm_model::{
     labels::policy,
+    requests::ServiceSelection,
     types::{Annotations, Labels},
 };
 use tracing::warn;
@@ -13,7 +14,11 @@ pub(super) async fn selectable(api: &Api, labels: &Labels) -> Result<Vec<Annotat
     if !policy::is_set(labels) {
         return Ok(Vec::new());
     }
-    let services = api.control.services().await?.into_iter();
+    let services = api
+        .control
+        .services(ServiceSelection::ALL)
+        .await?
+        .into_iter();
     Ok(services.map(|service| service.spec.annotations).collect())
 }
 

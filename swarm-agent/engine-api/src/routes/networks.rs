@@ -18,7 +18,7 @@ use swarm_model::{
     error::Code,
     labels::{review, table::Kind},
     local_networks::{NetworkRecord, find_config},
-    requests::{TaskScope, find_network_among},
+    requests::{ServiceSelection, TaskScope, find_network_among},
     types::Network,
 };
 
@@ -174,7 +174,7 @@ async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
 
 /// Identifiers of networks that services or standalone containers are attached to.
 async fn used_networks(api: &Api) -> Result<Vec<String>, ApiError> {
-    let services = api.control.services().await?;
+    let services = api.control.services(ServiceSelection::ALL).await?;
     let networks = services
         .iter()
         .flat_map(|service| &service.spec.task.networks)
@@ -243,7 +243,7 @@ async fn inspect_swarm(
         if is_here {
             entry.add_peers(&tasks, &nodes);
         }
-        let services = api.control.services().await?;
+        let services = api.control.services(ServiceSelection::ALL).await?;
         if verbose {
             entry.describe_use(&services, &tasks, &nodes);
         }

@@ -7,6 +7,7 @@ use swarm_model::{
     error::{Code, ControlError},
     id::ServiceId,
     labels::update::{self, ReleaseCommand},
+    requests::ServiceSelection,
     types::{self, FileKind, FileSpec, Service, StoredFile, Version},
 };
 
@@ -103,7 +104,7 @@ pub(super) fn changed(before: &types::ServiceSpec, after: &types::ServiceSpec) -
 
 /// The caller's services, and the others of their stacks.
 async fn stack_services(api: &Api, caller: &Caller) -> Result<Vec<Service>, ApiError> {
-    let services = api.control.services().await?;
+    let services = api.control.services(ServiceSelection::ALL).await?;
     Ok(release::with_their_stacks(services, &caller.services))
 }
 

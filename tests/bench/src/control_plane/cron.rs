@@ -6,7 +6,7 @@ use std::{path::Path, time::Duration};
 use anyhow::Context as _;
 use swarm_model::{
     labels::cron::{SCHEDULE, TIMEZONE},
-    requests::TaskScope,
+    requests::{ServiceSelection, TaskScope},
     types::{Role, RunState, Service, ServiceMode, ServiceSpec, TaskState},
 };
 use swarm_proto::client::ControlClient;
@@ -52,7 +52,12 @@ async fn compare(managers: &Managers, rounds: u32) -> anyhow::Result<Vec<Row>> {
     Box::pin(schedule(&control)).await?;
     until_complete(&control, 2 * JOBS).await?;
     let scheduled = idle(managers, rounds).await?;
-    let waiting = control.services().await?.into_iter().filter(waits).count();
+    let waiting = control
+        .services(ServiceSelection::ALL)
+        .await?
+        .into_iter()
+        .filter(waits)
+        .count();
     anyhow::ensure!(
         waiting == JOBS,
         "only {waiting} jobs wait for their next run"
@@ -78,7 +83,12 @@ async fn compare(managers: &Managers, rounds: u32) -> anyhow::Result<Vec<Row>> {
 
 /// Gives every job a time of its own on the next leap day, and forces a run.
 async fn schedule(control: &ControlClient) -> anyhow::Result<()> {
-    for (number, mut service) in control.services().await?.into_iter().enumerate() {
+    for (number, mut service) in control
+        .services(ServiceSelection::ALL)
+        .await?
+        .into_iter()
+        .enumerate()
+    {
         let labels = &mut service.spec.annotations.labels;
         let (minute, hour) = (number % 60, number / 60);
         labels.insert(SCHEDULE.to_owned(), format!("{minute} {hour} 29 2 *"));

@@ -19,6 +19,7 @@ use swarm_api::{
     traffic, version,
 };
 use swarm_model::agent_call::DiagnosticFile;
+use swarm_model::requests::ServiceSelection;
 use tokio::time::{Instant, timeout_at};
 use tower::ServiceExt as _;
 
@@ -148,7 +149,10 @@ async fn redactor(api: &Api, deadline: Instant) -> Redactor {
     let services = within(deadline, async {
         let is_manager = api.swarm.membership().await.control_available;
         let services = if is_manager {
-            api.control.services().await.map_err(failed)?
+            api.control
+                .services(ServiceSelection::ALL)
+                .await
+                .map_err(failed)?
         } else {
             Vec::new()
         };

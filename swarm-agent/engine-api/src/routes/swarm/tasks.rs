@@ -13,7 +13,7 @@ use swarm_api::{
 };
 use swarm_model::{
     id::{NodeId, ServiceId},
-    requests::{TaskScope, public_error},
+    requests::{ServiceSelection, TaskScope, public_error},
     types,
 };
 
@@ -44,8 +44,13 @@ pub(crate) async fn list(
     let filters = TaskFilters::new(filters, wanted_services, wanted_nodes)?;
     let tasks = api.control.tasks(scope).await?;
     // Clients that wait for an update poll this list, so only what the response needs is fetched.
-    let (all, nodes) = if filters.needs_services() {
-        (api.control.services().await?, api.control.nodes().await?)
+    let (all, nodes) = if filters.needs_services() && !tasks.is_empty() {
+        let ids: BTreeSet<&ServiceId> = tasks.iter().map(|task| &task.service).collect();
+        let selection = ServiceSelection {
+            ids: ids.into_iter().map(ToString::to_string).collect(),
+            ..ServiceSelection::default()
+        };
+        tokio::try_join!(api.control.services(&selection), api.control.nodes())?
     } else {
         (Vec::new(), Vec::new())
     };

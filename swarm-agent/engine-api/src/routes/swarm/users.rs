@@ -17,6 +17,7 @@ use swarm_api::{
         DEFAULT_PORT, UserCreated, UserInfo, UserRenewal, UserRequest, UserUpdate,
     },
 };
+use swarm_model::requests::ServiceSelection;
 use swarm_model::types::{Service, UserSpec};
 
 use crate::{
@@ -37,7 +38,7 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
     let request: UserRequest = serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
     manager(&api).await?;
     let (mut spec, host) = request.to_core(own_port(&api).await)?;
-    let services = api.control.services().await?;
+    let services = api.control.services(ServiceSelection::ALL).await?;
     for reference in &mut spec.services {
         if let Some(service) = services.iter().find(|it| it.id.as_str() == reference) {
             reference.clone_from(&service.spec.annotations.name);

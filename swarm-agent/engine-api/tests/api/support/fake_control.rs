@@ -119,7 +119,8 @@ impl FakeCalls for FakeControl {
         Ok(())
     }
 
-    async fn services(&self) -> Result<Vec<Service>> {
+    /// Like a leader of 0.6.0, which ignores the selection.
+    async fn services(&self, _: &ServiceSelection) -> Result<Vec<Service>> {
         Ok(self.0.lock().services.values().cloned().collect())
     }
 

@@ -4,7 +4,7 @@ use swarm_manager_core::{control, dry_run};
 use swarm_model::{
     error::ControlError,
     id::ServiceId,
-    requests::{Preview, RebalancePlan, ServiceCounts, find_service},
+    requests::{Preview, RebalancePlan, ServiceCounts, ServiceSelection, find_service},
     store::Store,
     types::{Service, ServiceSpec, Version},
 };
@@ -13,9 +13,15 @@ use super::{Reader, Writer};
 use crate::clock::{SystemRandom, now};
 
 impl Reader {
-    pub(super) async fn services(&self) -> Result<Vec<Service>, ControlError> {
-        self.read(|store| Ok(store.services().cloned().collect()))
-            .await
+    pub(super) async fn services(
+        &self,
+        selection: ServiceSelection,
+    ) -> Result<Vec<Service>, ControlError> {
+        self.read(|store| {
+            let selected = store.services().filter(|it| selection.matches(it));
+            Ok(selected.cloned().collect())
+        })
+        .await
     }
 
     pub(super) async fn service_counts(&self) -> Result<Vec<ServiceCounts>, ControlError> {

@@ -14,6 +14,7 @@ use swarm_model::{
     id::NodeId,
     image_reference::ImageReference,
     local_images::{self, Lookup, RegistryReply, Replies, Source},
+    requests::ServiceSelection,
     types::{LocalImage, Service, ServiceSpec, TaskSpec},
 };
 use tokio::time::{sleep, timeout};
@@ -66,7 +67,7 @@ pub(crate) async fn digest(api: &Api, name: &str, auth: &str) -> Result<ImageDig
 pub(crate) async fn needed<'a>(api: &Api, images: &'a [Image]) -> BTreeSet<&'a String> {
     let membership = api.swarm.membership().await;
     let digests = if membership.holds_swarm_state() {
-        let services = api.control.services().await.ok();
+        let services = api.control.services(ServiceSelection::ALL).await.ok();
         services.map(|all| {
             all.iter()
                 .flat_map(local_images::needed_by)
@@ -264,7 +265,7 @@ async fn ask_nodes(
     }
     let mut pinned = Vec::new();
     if is_likely && replies.len() < nodes.len() {
-        pinned = local_images::pinned_by(&api.control.services().await?, name);
+        pinned = local_images::pinned_by(&api.control.services(ServiceSelection::ALL).await?, name);
     }
     Ok((local_images::choose(&nodes, &replies, &pinned), replies))
 }

@@ -61,17 +61,19 @@ pub(crate) async fn list(
     Extension(caller): Extension<Caller>,
     query: Query,
 ) -> HandlerResult {
-    let filters = parse_filters(&query, filters::SERVICES)?;
+    let filters = filters::ServiceFilters::new(parse_filters(&query, filters::SERVICES)?);
     manager(&api).await?;
-    let services = api.control.services().await?;
-    let counts = if flag(&query, "status") {
-        Some(statuses(&api).await?)
-    } else {
-        None
+    let counts = async {
+        if flag(&query, "status") {
+            statuses(&api).await.map(Some)
+        } else {
+            Ok(None)
+        }
     };
+    let (services, counts) = tokio::try_join!(api.control.services(&filters.selection), counts)?;
     let listed: Vec<Service> = services
         .iter()
-        .filter(|service| filters::service(&filters, service))
+        .filter(|service| filters.matches(service))
         .map(|service| Service {
             service_status: counts
                 .as_ref()

@@ -23,7 +23,7 @@ use swarm_api::{
 use swarm_model::{
     id::ID_LEN,
     labels::restrictions,
-    requests::{DeployedFile, DeployedService, Deployment, NewNetwork},
+    requests::{DeployedFile, DeployedService, Deployment, NewNetwork, ServiceSelection},
     types::{FileKind, Service},
 };
 
@@ -98,7 +98,11 @@ async fn read<'a>(
     let names: Vec<&str> = request.services.iter().map(|it| name(&it.spec)).collect();
     audit::named(&names.join(","));
 
-    let services = api.control.services().await?.into_iter();
+    let services = api
+        .control
+        .services(ServiceSelection::ALL)
+        .await?
+        .into_iter();
     let mut planner = Planner {
         api,
         caller,

@@ -18,6 +18,7 @@ use swarm_api::{
 use swarm_model::{
     agent_call::{AgentRequest, ReplyItem},
     matrix::{Coverage, EdgeFilter, EdgeRow, MatrixQuery, SAMPLE_PERIOD, Sample, merge, steps},
+    requests::ServiceSelection,
 };
 
 use crate::{
@@ -94,7 +95,10 @@ async fn poll_edges(api: &Api, since_s: u32) -> Result<Matrix, ApiError> {
         since_s,
         samples_of: None,
     };
-    let (polled, services) = (poll(api, query).await?, api.control.services().await?);
+    let (polled, services) = (
+        poll(api, query).await?,
+        api.control.services(ServiceSelection::ALL).await?,
+    );
     let rows = polled.nodes.iter();
     let rows = rows.flat_map(|node| node.edges.iter().map(|row| (node.coverage, row)));
     Ok(Matrix {
