@@ -4,11 +4,14 @@
 //! The programs are pinned beside their maps, under a fingerprint of the object, the configuration and
 //! those maps. An agent that finds its own fingerprint loads nothing.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use aya::maps::{MapInfo, MapType};
 use aya::programs::{CgroupSockAddr, Program, ProgramError, SchedClassifier, SockOps, Xdp};
@@ -120,13 +123,7 @@ impl Programs {
 
     /// Has the verifier check each program, and pins them in place of any others.
     fn replace(&self, ebpf: &mut Ebpf, has_xdp: bool) -> Result<(), DataPathError> {
-        let mut names = verify_required(ebpf)?;
-        // Without it, tc forwards the packets.
-        match has_xdp.then(|| verify(ebpf, XDP_INGRESS)) {
-            Some(Ok(())) => names.insert(0, XDP_INGRESS),
-            Some(Err(error)) => tracing::warn!(%error, "cannot load the XDP program"),
-            None => {}
-        }
+        let names = verify_all(ebpf, has_xdp)?;
         for name in bpffs::file_names(&self.directory)? {
             if name.starts_with(PIN_PREFIX) {
                 bpffs::unpin(&self.directory.join(name))?;
@@ -162,13 +159,32 @@ impl Programs {
     }
 }
 
-/// Loads all programs but the one for drivers, and returns their names.
-fn verify_required(ebpf: &mut Ebpf) -> Result<Vec<&'static str>, DataPathError> {
-    let mut names = vec![TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS];
+/// Loads the programs, each in a thread of its own, and returns the names of those that are loaded.
+fn verify_all(ebpf: &mut Ebpf, has_xdp: bool) -> Result<Vec<&'static str>, DataPathError> {
+    let mut names = Vec::from_iter(has_xdp.then_some(XDP_INGRESS));
+    names.extend([TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS]);
     names.extend(CGROUP.map(|(name, _)| name));
     names.push(TRACK_SOCKETS);
-    names.iter().try_for_each(|name| verify(ebpf, name))?;
-    Ok(names)
+
+    let mut programs: BTreeMap<&str, &mut Program> = ebpf.programs_mut().collect();
+    thread::scope(|scope| {
+        let threads = names.into_iter().map(|name| {
+            let program = programs.remove(name).ok_or_else(|| missing_program(name));
+            (name, scope.spawn(move || verify(program?, name)))
+        });
+        let mut loaded = Vec::new();
+        for (name, thread) in threads.collect::<Vec<_>>() {
+            match thread.join().unwrap_or_else(|panic| resume_unwind(panic)) {
+                Ok(()) => loaded.push(name),
+                // Without it, tc forwards the packets.
+                Err(error) if name == XDP_INGRESS => {
+                    tracing::warn!(%error, "cannot load the XDP program");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(loaded)
+    })
 }
 
 /// Loads the programs with maps of their own, and unloads both.
@@ -176,7 +192,7 @@ pub(crate) fn try_load(config: &Config) -> Result<(), DataPathError> {
     let sizes = Sizes::smallest();
     let flows = FlowLayout::seeded(FlowLayout::sets_for(sizes.default_flows()), 0);
     let config = sizes.configure(&Config { flows, ..*config });
-    verify_required(&mut load_object(sizes, &config, &[])?).map(drop)
+    verify_all(&mut load_object(sizes, &config, &[])?, false).map(drop)
 }
 
 /// Creates the maps. `pins` has the paths and names of those that are pinned.
@@ -227,8 +243,8 @@ fn create_maps(bpffs: &Path, sizes: Sizes, config: &Config) -> Result<Ebpf, Data
     clippy::wildcard_enum_match_arm,
     reason = "aya's enum; the object has four kinds"
 )]
-fn verify(ebpf: &mut Ebpf, name: &'static str) -> Result<(), DataPathError> {
-    let loaded = match program(ebpf, name)? {
+fn verify(program: &mut Program, name: &'static str) -> Result<(), DataPathError> {
+    let loaded = match program {
         Program::SchedClassifier(program) => program.load(),
         Program::CgroupSockAddr(program) => program.load(),
         Program::SockOps(program) => program.load(),
@@ -245,10 +261,14 @@ fn copies(name: &str) -> impl Iterator<Item = String> + use<> {
 }
 
 fn program<'a>(ebpf: &'a mut Ebpf, name: &'static str) -> Result<&'a mut Program, DataPathError> {
-    ebpf.program_mut(name).ok_or(DataPathError::MissingPart {
+    ebpf.program_mut(name).ok_or_else(|| missing_program(name))
+}
+
+const fn missing_program(name: &'static str) -> DataPathError {
+    DataPathError::MissingPart {
         kind: "program",
         name,
-    })
+    }
 }
 
 /// Removes pinned maps that do not match the object, which aya would refuse. The name of the directory
