@@ -5,6 +5,7 @@
 //! out of it.
 
 mod attributes;
+pub(crate) mod layer;
 mod pack;
 pub(crate) mod tree;
 mod unpack;

@@ -10,7 +10,7 @@ use nix::fcntl::OFlag;
 use rustix::fs::fgetxattr;
 use swarm_disk::tar_header;
 use swarm_executor_base::sys::mounts::is_mount_root;
-use tar::{Builder, EntryType};
+use tar::{Builder, EntryType, Header};
 
 use super::attributes::XATTR_PREFIX;
 
@@ -31,11 +31,7 @@ pub(super) enum Mounts {
 /// Writes `path` and everything below it. What disappears meanwhile is left out. With an empty
 /// `name` the directory itself has no entry.
 pub(super) fn pack(path: &Path, name: &Path, mounts: Mounts, out: impl Write) -> io::Result<()> {
-    let mut packer = Packer {
-        archive: Builder::new(out),
-        mounts,
-        linked: BTreeMap::new(),
-    };
+    let mut packer = Packer::new(out, mounts);
     let mut waiting = if name.as_os_str().is_empty() {
         children(path, name)?
     } else {
@@ -48,10 +44,10 @@ pub(super) fn pack(path: &Path, name: &Path, mounts: Mounts, out: impl Write) ->
             Err(error) => return Err(error),
         }
     }
-    packer.archive.finish()
+    packer.finish()
 }
 
-struct Packer<W: Write> {
+pub(super) struct Packer<W: Write> {
     archive: Builder<W>,
     mounts: Mounts,
     /// The names in the archive of files with several hard links, by device and inode.
@@ -59,8 +55,30 @@ struct Packer<W: Write> {
 }
 
 impl<W: Write> Packer<W> {
+    pub(super) fn new(out: W, mounts: Mounts) -> Self {
+        Self {
+            archive: Builder::new(out),
+            mounts,
+            linked: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.archive.finish()
+    }
+
+    /// Adds an empty file that is not on the disk.
+    pub(super) fn add_empty(&mut self, name: &Path) -> io::Result<()> {
+        let mut header = Header::new_gnu();
+        header.set_mode(0);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(0);
+        self.archive.append_data(&mut header, name, io::empty())
+    }
+
     /// Adds one entry. Returns what is in a directory, with its names in the archive.
-    fn add(&mut self, path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    pub(super) fn add(&mut self, path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
         let metadata = fs::symlink_metadata(path)?;
         let is_emptied = RUNTIME_PATHS.iter().any(|own| path == Path::new(own))
             || (self.mounts == Mounts::Empty && is_mount_root(path)?);
@@ -119,7 +137,7 @@ impl<W: Write> Packer<W> {
     }
 }
 
-fn children(path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+pub(super) fn children(path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let inner = fs::read_dir(path)?.map(|entry| {
         let entry = entry?;
         Ok((entry.path(), name.join(entry.file_name())))

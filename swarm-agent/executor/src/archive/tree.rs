@@ -12,8 +12,8 @@ use super::pack::{Mounts, pack};
 use super::unpack::unpack;
 
 /// Markers in a layer (OCI image specification, "Whiteouts").
-const WHITEOUT: &str = ".wh.";
-const OPAQUE: &str = ".wh..wh..opq";
+pub(super) const WHITEOUT: &str = ".wh.";
+pub(super) const OPAQUE: &str = ".wh..wh..opq";
 
 /// Unpacks a tar file, which may be compressed, into a directory.
 pub(crate) fn unpack_file(archive: &Path, root: &Path) -> io::Result<()> {
@@ -77,7 +77,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Does something in a thread that ends afterwards, and so may change its root directory.
-fn in_own_thread(work: impl FnOnce() -> io::Result<()> + Send) -> io::Result<()> {
+pub(super) fn in_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, work)?;
         let panicked = |_| io::Error::other("the thread has panicked");

@@ -1,6 +1,7 @@
 //! What a real container sees: its files, user, network namespace, limits; commands, logs, and that
 //! a failed creation leaves nothing.
 
+mod commit;
 mod drivers;
 mod files;
 mod health;

@@ -1,7 +1,8 @@
-//! `docker commit`: containerd compares a container's files with those of its image, and the
-//! difference becomes a layer.
+//! `docker commit`: what a container has changed becomes a layer. That is the upper directory of an
+//! overlay file system. For other snapshots, containerd compares the files with those of the image.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{BufWriter, Seek as _};
 use std::path::PathBuf;
 
 use containerd_client::services::v1::DiffRequest;
@@ -14,14 +15,23 @@ use swarm_agent_images::registry::Search;
 use swarm_executor_base::sys::blocking::blocking;
 use tokio::sync::OwnedMutexGuard;
 
+use crate::archive::layer::{Packed, pack_upper};
 use crate::containerd::container::rootfs::init_files;
+use crate::containerd::container::rootfs::overlay::Overlay;
 use crate::containerd::container::unfinished::Unfinished;
 use crate::containerd::image::content::{KEEPS_IMAGE, UNCOMPRESSED_LABEL};
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::store::Selected;
-use crate::containerd::{Engine, tolerate};
+use crate::containerd::{Engine, joined, tolerate};
 use crate::spec::ContainerId;
 use crate::{BlobInfo, Error, Image, NewImage};
+
+/// What has been read of a container while it was paused.
+enum Changes {
+    /// An archive that is still to be compressed and stored.
+    Packed(File),
+    Stored(BlobInfo),
+}
 
 impl Engine {
     pub(crate) async fn commit_container(
@@ -38,24 +48,71 @@ impl Engine {
             .api
             .keep(lease.id(), &base.blobs.manifest.digest, "content");
         keep.await?;
-        let diff = self.diff(id, snapshotter, snapshot.parent, lease.id());
-        let layer = if pause {
-            self.while_paused(id, diff).await?
-        } else {
-            diff.await?
+        let read = async {
+            if let Some(archive) = self.pack_changes(id, lease.id()).await? {
+                return Ok(Changes::Packed(archive));
+            }
+            let diff = self.diff(id, snapshotter, snapshot.parent, lease.id());
+            diff.await.map(Changes::Stored)
         };
-        let info = self.api.content_info(&layer.digest).await?;
-        let diff_id = info.and_then(|mut info| info.labels.remove(UNCOMPRESSED_LABEL));
-        let diff_id = diff_id.ok_or_else(|| Error::BadResponse {
-            call: "diff",
-            reason: "the layer has no diff ID".to_owned(),
-        })?;
+        let changes = if pause {
+            self.while_paused(id, read).await?
+        } else {
+            read.await?
+        };
+        let (layer, diff_id) = match changes {
+            Changes::Packed(archive) => self.api.ingest_layer(archive, lease.id()).await?,
+            Changes::Stored(layer) => {
+                let diff_id = self.diff_id(&layer).await?;
+                (layer, diff_id)
+            }
+        };
         let image = self
             .images
             .add_layer(base, layer, &diff_id, new, lease.id())
             .await;
         lease.end(false).await;
         image
+    }
+
+    /// A tar archive in a file without a name. `None` if the snapshot has no upper directory with all
+    /// changes.
+    async fn pack_changes(&self, id: &ContainerId, lease: &str) -> Result<Option<File>, Error> {
+        let (mounts, record) = tokio::try_join!(
+            self.containers.snapshot_mounts(id),
+            self.containers.record(id)
+        )?;
+        let overlay = Overlay::of(&mounts).filter(|it| it.upper.is_dir());
+        let Some(overlay) = overlay.filter(|_| mounts.iter().all(|it| it.r#type == "overlay"))
+        else {
+            return Ok(None);
+        };
+
+        let path = self.config.state_dir.join(format!("commit-{lease}"));
+        let pack = move || {
+            let mut archive = File::create_new(&path)?;
+            fs::remove_file(&path)?;
+            let mut out = BufWriter::with_capacity(1 << 18, &archive);
+            let omitted = init_files::untouched(&overlay, record.created_at);
+            let packed = pack_upper(&overlay.upper, &omitted, &mut out)?;
+            out.into_inner()?;
+            archive.rewind()?;
+            Ok((packed == Packed::Whole).then_some(archive))
+        };
+        let failed = Error::file(
+            "pack the container's changes in",
+            self.config.state_dir.clone(),
+        );
+        joined(tokio::task::spawn_blocking(move || pack().map_err(failed))).await
+    }
+
+    async fn diff_id(&self, layer: &BlobInfo) -> Result<String, Error> {
+        let info = self.api.content_info(&layer.digest).await?;
+        let diff_id = info.and_then(|mut info| info.labels.remove(UNCOMPRESSED_LABEL));
+        diff_id.ok_or_else(|| Error::BadResponse {
+            call: "diff",
+            reason: "the layer has no diff ID".to_owned(),
+        })
     }
 
     async fn snapshot_info(&self, snapshotter: &str, id: &ContainerId) -> Result<Info, Error> {

@@ -3,16 +3,17 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 use swarm_executor_base::sys::dir_tree::{descriptor_path, subdirectory};
 
 use crate::Error;
+use crate::archive::layer::{is_opaque, is_whiteout};
 use crate::containerd::container::rootfs::init_files;
+use crate::containerd::container::rootfs::overlay::Overlay;
 use crate::containerd::{Engine, joined};
 use crate::executor::{Change, ChangeKind};
 use crate::spec::ContainerId;
@@ -22,14 +23,7 @@ impl Engine {
         // Says which container is missing.
         self.containers.record(id).await?;
         let mounts = self.containers.snapshot_mounts(id).await?;
-        let directories = |name: &str| -> Vec<PathBuf> {
-            let mut options = mounts.iter().flat_map(|mount| &mount.options);
-            let found = options.find_map(|option| option.strip_prefix(name));
-            let found = found.into_iter().flat_map(|found| found.split(':'));
-            found.map(PathBuf::from).collect()
-        };
-        let (upper, lower) = (directories("upperdir="), directories("lowerdir="));
-        let Some(upper) = upper.into_iter().next() else {
+        let Some(Overlay { upper, lower }) = Overlay::of(&mounts) else {
             return Err(Error::BadResponse {
                 call: "snapshot mounts",
                 reason: "changes can be listed only with the overlayfs snapshotter".to_owned(),
@@ -54,7 +48,7 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
             continue;
         };
         // A directory that was removed and made again hides the image's entries without whiteouts.
-        let hides = is_below_opaque || is_opaque(&opened);
+        let hides = is_below_opaque || is_opaque(&descriptor_path(&opened).join("."));
         let mut hidden = if hides {
             names(lower, &directory)
         } else {
@@ -99,15 +93,6 @@ fn change(path: &Path, kind: ChangeKind) -> Change {
     Change { path, kind }
 }
 
-fn is_opaque(directory: &File) -> bool {
-    ["trusted.overlay.opaque", "user.overlay.opaque"]
-        .iter()
-        .any(|name| {
-            let mut value = [0];
-            rustix::fs::fgetxattr(directory, *name, &mut value).is_ok() && value == *b"y"
-        })
-}
-
 /// The entries of a directory in any layer. No link is followed.
 fn names(layers: &[PathBuf], directory: &Path) -> BTreeSet<OsString> {
     let list = |layer| {
@@ -127,11 +112,6 @@ fn unless_gone<T>(found: io::Result<T>) -> io::Result<Option<T>> {
         let is_gone = matches!(errno, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP));
         if is_gone { Ok(None) } else { Err(error) }
     })
-}
-
-/// Overlay file systems mark a deleted file by a character device without a number.
-fn is_whiteout(metadata: &Metadata) -> bool {
-    metadata.file_type().is_char_device() && metadata.rdev() == 0
 }
 
 /// Whether the image has the file. The highest layer that knows it decides.

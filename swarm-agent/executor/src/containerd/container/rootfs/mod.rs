@@ -8,6 +8,7 @@
 
 pub(super) mod command;
 pub(super) mod init_files;
+pub(crate) mod overlay;
 pub(super) mod snapshot_mount;
 
 use std::fs::{self, File, OpenOptions};

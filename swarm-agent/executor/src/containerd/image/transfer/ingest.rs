@@ -1,9 +1,11 @@
 //! Writes the files of an upload into the content store, before their digests are known. A thread
 //! decompresses and splits the upload.
 
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 
 use containerd_client::services::v1::{WriteAction, WriteContentRequest};
+use digest_io::HashReader;
+use flate2::bufread::GzEncoder;
 use futures::future::try_join;
 use sha2::{Digest, Sha256};
 use swarm_agent_images::image::archive::{File, Files, normalise};
@@ -15,15 +17,17 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use tonic::Code;
 
 use crate::containerd::client::Api;
-use crate::{ByteStream, Error};
+use crate::{BlobInfo, ByteStream, Error};
 
 const CHUNK_BYTES: u64 = 256 << 10;
+/// Of the layers that a commit makes.
+const GZIP_LEVEL: u32 = 2;
 /// `blobs/sha256/DIGEST`. Anything deeper is no part of an image archive.
 const MAX_DEPTH: usize = 3;
 
 enum Piece {
     Data(Vec<u8>),
-    /// After the data of a file.
+    /// After the data of a file, with its path or its diff ID.
     End(String, File),
     Link(String, String),
 }
@@ -64,6 +68,24 @@ impl Api {
         });
         let first = next(&mut pieces).await?;
         Ok(self.ingest(first, &mut pieces, lease).await?.1)
+    }
+
+    /// Compresses a tar archive, and stores it. Returns the blob and the digest of the archive.
+    pub(crate) async fn ingest_layer(
+        &self,
+        archive: impl Read + Send + 'static,
+        lease: &str,
+    ) -> Result<(BlobInfo, String), Error> {
+        let mut pieces = produce(|sink| {
+            let archive = BufReader::with_capacity(1 << 18, HashReader::<Sha256, _>::new(archive));
+            let mut gzip = GzEncoder::new(archive, flate2::Compression::new(GZIP_LEVEL));
+            let file = send_data(&mut gzip, sink)?;
+            let digest = hex::encode(gzip.into_inner().into_inner().finalize());
+            send(sink, Piece::End(format!("sha256:{digest}"), file))
+        });
+        let first = next(&mut pieces).await?;
+        let (diff_id, file) = self.ingest(first, &mut pieces, lease).await?;
+        Ok((file.as_layer().map_err(invalid)?, diff_id))
     }
 
     /// What an unfinished write has left goes with the lease.
@@ -124,10 +146,14 @@ async fn next(pieces: &mut Pieces) -> Result<Piece, Error> {
 
 /// The thread ends with the upload, or when the receiver is dropped.
 fn split(upload: ByteStream, read: fn(&mut dyn Read, &Sink) -> io::Result<()>) -> Pieces {
-    let (sink, pieces) = mpsc::channel(2);
     let input = SyncIoBridge::new(StreamReader::new(upload));
+    produce(move |sink| read(&mut decompressed(input)?, sink))
+}
+
+fn produce(work: impl FnOnce(&Sink) -> io::Result<()> + Send + 'static) -> Pieces {
+    let (sink, pieces) = mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
-        if let Err(error) = decompressed(input).and_then(|mut input| read(&mut input, &sink)) {
+        if let Err(error) = work(&sink) {
             drop(sink.blocking_send(Err(error)));
         }
     });
