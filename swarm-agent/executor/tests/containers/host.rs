@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use swarm_agent_executor::Error;
 
-use crate::support::Tmpfs;
+use crate::support::Mounted;
 use swarm_agent_executor::ImageStore;
 
 use super::*;
@@ -61,7 +61,7 @@ async fn mounts_propagate_as_the_service_asks() {
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
     let source = world.directory.path().join("source");
-    let _source = Tmpfs::mount(&source, "size=1m");
+    let _source = Mounted::tmpfs(&source, "size=1m");
     let none: Option<&str> = None;
     let make = |flags| mount(none, &source, none, flags, none).unwrap();
     let bind = |propagation: &str| Mount {
@@ -92,7 +92,7 @@ async fn mounts_propagate_as_the_service_asks() {
     let slave = id("slave");
     executor.create(&slave, &setup).await.unwrap();
     executor.start(&slave).await.unwrap();
-    let _later = Tmpfs::mount(&source.join("b"), "size=1m");
+    let _later = Mounted::tmpfs(&source.join("b"), "size=1m");
     std::fs::write(source.join("b/file"), "in").unwrap();
     let command = ExecSpec {
         command: shell("cat /shared/b/file"),

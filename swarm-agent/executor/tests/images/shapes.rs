@@ -145,7 +145,8 @@ async fn an_index_that_ctr_has_pulled_is_listed_and_runs_beside_unreadable_image
 async fn an_image_of_125_layers_runs() {
     let world = World::new().await;
     // Each layer is synced to its disk.
-    let _memory = crate::support::Tmpfs::mount(&world.directory.path().join(SNAPSHOTS), "size=64m");
+    let _memory =
+        crate::support::Mounted::tmpfs(&world.directory.path().join(SNAPSHOTS), "size=64m");
     let executor = connect(&world, registries()).await;
     put_image(&world, "deep", |manifest, config| {
         for list in [&mut manifest["layers"], &mut config["rootfs"]["diff_ids"]] {

@@ -9,10 +9,11 @@ use containerd_client::services::v1::{GetContainerRequest, UpdateContainerReques
 use containerd_client::with_namespace;
 use parking_lot::Mutex;
 use swarm_model::types::{Labels, VolumeMount};
+use swarm_testkit::lab::Disk;
 use tonic::Request;
 
 use super::*;
-use crate::support::{run_script, standalone};
+use crate::support::{Mounted, run_script, standalone};
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -310,7 +311,7 @@ async fn no_task_writes_into_the_mount_point_of_a_volume_with_options() {
 async fn on_a_full_disk_the_agent_starts_and_containers_are_stopped_and_removed() {
     let world = World::new().await;
     let state = world.config().state_dir;
-    let _disk = crate::support::Tmpfs::mount(&state, "size=8m");
+    let _disk = Mounted::tmpfs(&state, "size=8m");
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
     let pid = serve(&executor, "running", &setup).await;
@@ -381,4 +382,42 @@ async fn a_start_without_containerds_disk_loses_no_log_and_no_volume() {
         output(&executor, &id("ended")).await["stdout"],
         "line\nline\n"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_and_large_layers_are_on_the_disk_when_their_pull_ends() {
+    for files in [20, 2100] {
+        let mut world = World::new().await;
+        let config = serde_json::json!({ "Cmd": ["/bin/sh"] });
+        let pushed = world.push_changed("files:1", &config, |root| {
+            for number in 0..files {
+                fs::write(root.join(format!("data/sub/{number}.txt")), "x").unwrap();
+            }
+            std::os::unix::fs::symlink("sub/0.txt", root.join("data/link")).unwrap();
+        });
+        pushed.await;
+
+        let root = world.directory.path().join("root");
+        world.stop_containerd();
+        let disk = Disk::with_inodes(&root, 64, 4096).unwrap();
+        let mounted = Mounted::at(&root);
+        world.start_containerd();
+        let setup = world.setup(&world.connect().await, "files:1").await;
+
+        // The loop device's file has only what has left the file system's cache.
+        let [image, at_the_cut] = ["ext4", "cut"].map(|it| root.with_extension(it));
+        fs::copy(&image, &at_the_cut).unwrap();
+        world.stop_containerd();
+        drop(mounted);
+        fs::rename(&at_the_cut, &image).unwrap();
+        disk.mount().unwrap();
+        let _mounted = Mounted::at(&root);
+        world.start_containerd();
+
+        let executor = world.connect().await;
+        let script = "cat /data/link /data/sub/*.txt | wc -c";
+        let read = run_script(&executor, "reader", &setup, script).await;
+        assert_eq!(read, (0, format!("{}\n", files + 1)));
+        executor.delete(&id("reader"), false).await.unwrap();
+    }
 }

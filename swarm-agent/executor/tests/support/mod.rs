@@ -79,18 +79,22 @@ impl Drop for Daemon {
 }
 
 /// A file system that is unmounted with the value, together with what is mounted below it.
-pub(crate) struct Tmpfs(PathBuf);
+pub(crate) struct Mounted(PathBuf);
 
-impl Tmpfs {
-    pub(crate) fn mount(path: &Path, options: &str) -> Self {
+impl Mounted {
+    pub(crate) fn at(path: &Path) -> Self {
+        Self(path.to_owned())
+    }
+
+    pub(crate) fn tmpfs(path: &Path, options: &str) -> Self {
         std::fs::create_dir_all(path).unwrap();
         let (tmpfs, flags) = (Some("tmpfs"), nix::mount::MsFlags::empty());
         nix::mount::mount(tmpfs, path, tmpfs, flags, Some(options)).unwrap();
-        Self(path.to_owned())
+        Self::at(path)
     }
 }
 
-impl Drop for Tmpfs {
+impl Drop for Mounted {
     fn drop(&mut self) {
         if let Err(errno) = nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH) {
             tracing::error!(path = %self.0.display(), %errno, "a mount is left");

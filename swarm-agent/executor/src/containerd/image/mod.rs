@@ -14,6 +14,7 @@ mod names;
 pub(crate) mod pull;
 pub(crate) mod records;
 pub(crate) mod store;
+mod sync;
 pub(crate) mod transfer;
 pub(crate) mod unpack;
 

@@ -1,7 +1,8 @@
 //! Unpacks layers into snapshots, one on top of the other. A state is named by its chain ID, so
 //! images share what they have in common, and a state that exists is never unpacked again.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::ApplyRequest;
 use containerd_client::services::v1::snapshots::{
@@ -9,13 +10,13 @@ use containerd_client::services::v1::snapshots::{
 };
 use containerd_client::types::Mount;
 use swarm_agent_images::image::chain_ids;
-use swarm_executor_base::sys::blocking::sync_tree;
 use tonic::Code;
 
 use super::ImageStore;
 use super::content::{Blob, UNCOMPRESSED_LABEL, descriptor};
 use super::lease::Lease;
 use super::store::{LocalImage, Selected, unusable};
+use super::sync::sync_layer;
 use crate::containerd::client::unless_missing;
 use crate::containerd::joined;
 use crate::{BlobInfo, Error};
@@ -107,7 +108,8 @@ impl ImageStore {
         let apply = ApplyRequest {
             diff: Some(descriptor(layer)),
             mounts,
-            sync_fs: true,
+            // It would flush the whole file system.
+            sync_fs: directory.is_none(),
             ..ApplyRequest::default()
         };
         let applied = self.api.diff().apply(self.api.leased(apply, lease)).await;
@@ -119,9 +121,8 @@ impl ImageStore {
             let verified = Blob::new(&layer.digest, layer.size, labels.into());
             self.api.add_labels(&verified).await?;
             // containerd records a layer as complete while its files are only in the page cache,
-            // and after a power cut they are empty for good. Early releases of 1.6 and 1.7 ignore
-            // `sync_fs`.
-            return sync_directory(directory).await;
+            // and after a power cut they are empty for good.
+            return sync_with(directory, sync_layer).await;
         }
         let (layer, found) = (&layer.digest, applied.digest);
         Err(Error::BadResponse {
@@ -189,10 +190,14 @@ fn writable_directory(mounts: &[Mount]) -> Option<PathBuf> {
         .filter(|path| path.is_absolute() && path.is_dir())
 }
 
-pub(super) async fn sync_directory(directory: Option<PathBuf>) -> Result<(), Error> {
+/// Has a thread sync a directory, if this process can see one.
+pub(super) async fn sync_with(
+    directory: Option<PathBuf>,
+    sync: fn(&Path) -> io::Result<()>,
+) -> Result<(), Error> {
     let Some(directory) = directory else {
         return Ok(());
     };
-    let sync = move || sync_tree(&directory).map_err(Error::file("sync", &directory));
+    let sync = move || sync(&directory).map_err(Error::file("sync", &directory));
     joined(tokio::task::spawn_blocking(sync)).await
 }

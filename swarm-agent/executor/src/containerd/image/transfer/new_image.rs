@@ -1,7 +1,8 @@
 //! Makes an image of one new layer, for `docker import` and `docker commit`, and names images that
 //! exist nowhere else.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::introspection_client::IntrospectionClient;
 use containerd_client::services::v1::{Image as StoredImage, PluginsRequest};
@@ -16,7 +17,7 @@ use crate::containerd::image::content::manifest_labels;
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::{PARENT_LABEL, new_record};
 use crate::containerd::image::store::{Selected, missing, unusable};
-use crate::containerd::image::unpack::sync_directory;
+use crate::containerd::image::unpack::sync_with;
 use crate::{BlobInfo, ByteStream, Error, Image, ImageBlobs, NewImage};
 
 impl ImageStore {
@@ -98,7 +99,8 @@ impl ImageStore {
     /// Saves the records, after their blobs are safe from a power cut: containerd 1.6 does not sync
     /// the directory into which it moves a blob.
     pub(super) async fn install(&self, records: Vec<StoredImage>) -> Result<Vec<Image>, Error> {
-        sync_directory(self.content_directory().await?).await?;
+        let sync_blobs = |root: &Path| File::open(root.join("blobs/sha256"))?.sync_all();
+        sync_with(self.content_directory().await?, sync_blobs).await?;
         let mut images = Vec::new();
         for record in records {
             images.push(self.name_and_find(record).await?);
