@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, reason = "the table is what a benchmark is for")]
 
+mod commands;
 mod control_plane;
 mod datapath;
 mod page;
@@ -56,12 +57,15 @@ struct Options {
     /// repeated (programs, xdp)
     #[arg(long, value_name = "FILE", conflicts_with = "baseline_agent")]
     baseline_object: Vec<PathBuf>,
-    /// dockerd's binary (datapath, docker, control, no-loss, import)
+    /// dockerd's binary (datapath, docker, control, commands, no-loss, import)
     #[arg(long)]
     dockerd: Option<PathBuf>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
     #[arg(long, value_name = "PATH")]
     other: Option<PathBuf>,
+    /// Only these groups of rows (commands)
+    #[arg(long, value_delimiter = ',')]
+    rows: Vec<commands::Group>,
     /// Interleaved rounds to take the median of
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
@@ -114,6 +118,8 @@ enum Name {
     Raft,
     /// Services and containers of one node beside dockerd's
     Control,
+    /// The everyday commands of both clients on small and large inputs, beside dockerd's
+    Commands,
     /// Requests while a service is updated, scaled and drained
     NoLoss,
     /// The time without service of a move from Docker
@@ -214,6 +220,10 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         Name::Control => report(
             "control",
             &convergence::measure(agent, manager, dockerd?, rounds)?,
+        ),
+        Name::Commands => report(
+            "commands",
+            &commands::measure((agent, manager), dockerd?, &options.rows, rounds)?,
         ),
         Name::Import => report(
             "import",

@@ -46,6 +46,14 @@ impl Median {
         Self::of(&differences.collect::<Vec<_>>())
     }
 
+    /// The ratio of two medians whose samples were not taken side by side.
+    pub(crate) const fn over(&self, other: &Self) -> Self {
+        Self {
+            value: self.value / other.value,
+            samples: Vec::new(),
+        }
+    }
+
     /// The same in another unit.
     pub(crate) fn map(&self, convert: impl Fn(f64) -> f64) -> Self {
         Self {
@@ -143,6 +151,8 @@ impl Row {
         // A difference may be zero or negative, and then has no ratio.
         let ratios = if self.ours.value < 1e-9 {
             String::new()
+        } else if self.ours.samples.is_empty() {
+            format!("{:>7.3}x", self.ratio(peer))
         } else {
             format!("{:>7.3}x {low:>6.3}-{high:<6.3}", self.ratio(peer))
         };

@@ -1,7 +1,10 @@
 //! `cargo xtask bench NAME`: builds ours optimised, then executes the benchmark of that name in
 //! `tests/bench`. `cargo xtask bench chart` builds nothing.
 
-use std::path::{Path, PathBuf};
+use std::{
+    env, iter,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 
@@ -15,9 +18,15 @@ use crate::{
 /// The benchmarks that load the eBPF object themselves, and so can compare it with other files.
 const WITH_OBJECTS: [&str; 2] = ["programs", "xdp"];
 
+/// The benchmarks that have dockerd as a peer.
+const WITH_DOCKERD: [&str; 6] = [
+    "datapath", "docker", "control", "commands", "no-loss", "import",
+];
+
 /// The options that mean nothing to `chart`.
-const MEASURING: [&str; 9] = [
+const MEASURING: [&str; 10] = [
     "json",
+    "rows",
     "rounds",
     "trials",
     "nodes",
@@ -31,7 +40,7 @@ const MEASURING: [&str; 9] = [
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Which benchmark: datapath (the next eight), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
-    /// bans, encrypted, loading, probes, failover, raft, control, no-loss, import, volume, lost-host, conntrack,
+    /// bans, encrypted, loading, probes, failover, raft, control, commands, no-loss, import, volume, lost-host, conntrack,
     /// flows, small-volumes, update-gap, dry-run, secret-env, lookup, wake, backup, scale, cron, page; or chart, which draws docs/performance.svg
     name: String,
     /// The files of earlier runs with --json (chart)
@@ -40,6 +49,9 @@ pub(crate) struct Options {
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
+    /// Only these rows: paths, modes or PATH/MODE (ipvs), or groups (commands)
+    #[arg(long, value_delimiter = ',')]
+    rows: Vec<String>,
     /// Interleaved rounds to take the median of
     #[arg(long, default_value_t = 7)]
     rounds: u32,
@@ -84,7 +96,11 @@ impl Options {
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     anyhow::ensure!(
         options.name == "ipvs" || options.counting == instructions::Options::default(),
-        "only ipvs takes --binaries, --rows, --ours and --profile"
+        "only ipvs takes --binaries, --ours and --profile"
+    );
+    anyhow::ensure!(
+        options.rows.is_empty() || ["ipvs", "commands"].contains(&options.name.as_str()),
+        "only ipvs and commands take --rows"
     );
     if options.name == "chart" {
         return chart::run(&options.files);
@@ -96,7 +112,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     check_against(&options.name, &options.against)?;
     let json = options.json.as_deref();
     if options.name == "ipvs" {
-        return instructions::run(&options.counting, &counted_binaries(options)?, json, "");
+        let binaries = counted_binaries(options)?;
+        return instructions::run(&options.counting, &options.rows, &binaries, json, "");
     }
     setup::machine::check(build::SIZE_GIB)?;
     setup::run(&[Need::Lab, Need::Test])?;
@@ -122,8 +139,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             let here = process::run(&mut command(&program, &binaries, options)?);
             let earlier = options.json.as_ref().map(std::fs::read_to_string);
             let earlier = earlier.transpose()?.unwrap_or_default();
-            let counted = instructions::run(&options.counting, &binaries, json, &earlier);
+            let counted = instructions::run(&options.counting, &[], &binaries, json, &earlier);
             return here.and(counted);
+        }
+        "commands" => {
+            setup::run(&[Need::NewClient])?;
+            apt::ensure("rsync", "rsync")?;
         }
         "encrypted" => {
             apt::ensure("wireguard-tools", "wg")?;
@@ -179,10 +200,15 @@ fn command(
         bench.arg("--baseline-agent").arg(baseline.agent);
         bench.arg("--baseline-manager").arg(baseline.manager);
     }
-    if ["datapath", "docker", "control", "no-loss", "import"].contains(&options.name.as_str()) {
-        bench
-            .arg("--dockerd")
-            .arg(setup::third_party::ensure_dockerd()?);
+    if WITH_DOCKERD.contains(&options.name.as_str()) {
+        let peer = setup::peer::ensure()?;
+        bench.arg("--dockerd").arg(peer.dockerd);
+        let usual = process::search_path();
+        let directories = iter::once(peer.containerd_directory).chain(env::split_paths(&usual));
+        bench.env("PATH", env::join_paths(directories)?);
+    }
+    for row in &options.rows {
+        bench.arg("--rows").arg(row);
     }
     if let Some(file) = &options.json {
         bench.arg("--json").arg(std::path::absolute(file)?);

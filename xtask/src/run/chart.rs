@@ -20,7 +20,7 @@ const GROUPS: [(&str, &[Headline]); 6] = [
         ("One TCP stream, task to task", ["iperf3: address", "Gb/s", "Docker, address"]),
         ("DNS queries", ["dnsperf", "req/s", "Docker, embedded DNS"]),
         ("Time to start 50 replicas", ["50 replicas run", "s", "dockerd"]),
-        ("Memory at rest", ["memory at rest (PSS)", "MiB", "dockerd"]),
+        ("Memory at rest, with BPF maps", ["memory of an idle node", "MiB", "dockerd"]),
     ]),
     ("Instructions, against Docker Swarm with IPVS", &[
         ("A request, virtual IP", ["vip/request", "instructions", "Docker"]),
@@ -149,7 +149,7 @@ fn draw(rows: &[Value]) -> Result<(String, Vec<[&'static str; 3]>)> {
     }
     ensure!(
         !groups.is_empty(),
-        "nothing to draw: the chart takes rows of docker, control, ipvs, addresses, xdp and overlay"
+        "nothing to draw: the chart takes rows of docker, control, commands, ipvs, addresses, xdp and overlay"
     );
     Ok((svg(&groups)?, missing))
 }

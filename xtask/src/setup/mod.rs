@@ -12,6 +12,7 @@ mod nextest;
 mod npm;
 mod packages;
 pub(crate) mod page;
+pub(crate) mod peer;
 mod python;
 mod rust_src;
 mod stale_policy;

@@ -71,7 +71,7 @@ fn ensure_rest_server() -> anyhow::Result<()> {
     Ok(fs::remove_dir_all(&directory)?)
 }
 
-/// The distribution's `dockerd`, a peer in benchmarks and the source of imports.
+/// The distribution's `dockerd`, the source of imports and a peer in tests.
 pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
     let kept = workspace::tool("dockerd")?;
     if !kept.exists() {

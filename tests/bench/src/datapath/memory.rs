@@ -13,7 +13,7 @@ use aya::{maps::MapInfo, programs::ProgramInfo};
 use nix::mount::{MsFlags, mount};
 use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_testkit::{
-    lab::{Lab, Plan, Underlay},
+    lab::{Host, Lab, Plan, Underlay},
     wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
@@ -58,11 +58,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf) -> Result<Vec<Row>> {
     swarm.run(&format!("swarm init --advertise-addr {}", host.ip()))?;
     // The agent replies when it has loaded the programs and written its first plan.
     wait::until("the maps", CONVERGE_TIMEOUT, || host.datapath(&["verify"]))?;
-    // The agent has mounted the BPF file system in its own namespace.
-    let agent = host.agent_pid().context("no agent runs")?;
-    let maps = map_ids(&format!("/proc/{agent}/root{}", host.bpffs().display()))?;
-    let bytes: Result<u64> = maps.into_iter().map(locked_bytes).sum();
-    let kib = u32::try_from(bytes? / 1024)?;
+    let kib = u32::try_from(map_bytes(host)? / 1024)?;
     Ok(vec![Row {
         name: "idle maps of a 1.5 GB host",
         unit: "MiB",
@@ -73,6 +69,14 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf) -> Result<Vec<Row>> {
             target: Some((Wanted::AtMost, 1.0)),
         }],
     }])
+}
+
+/// The memory of all maps of a host.
+pub(crate) fn map_bytes(host: &Host) -> Result<u64> {
+    // The agent may have mounted the BPF file system in its own namespace.
+    let agent = host.agent_pid().context("no agent runs")?;
+    let maps = map_ids(&format!("/proc/{agent}/root{}", host.bpffs().display()))?;
+    maps.into_iter().map(locked_bytes).sum()
 }
 
 /// The pinned maps, and those that only a pinned program holds.

@@ -3,7 +3,6 @@
 
 use std::{
     path::{Path, PathBuf},
-    thread,
     time::{Duration, Instant},
 };
 
@@ -22,16 +21,13 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_mins(5);
-/// How long an engine has had nothing to do when its memory is measured.
-const REST: Duration = Duration::from_secs(15);
 const SERVICE: &str = "web";
 /// How many replicas the rows that create a service are about, with the place of the row.
-const CREATED: [(usize, usize); 3] = [(1, 1), (2, 10), (3, 50)];
+const CREATED: [(usize, usize); 3] = [(0, 1), (1, 10), (2, 50)];
 /// The same for the rows that run standalone containers.
-const RUN: [(usize, usize); 2] = [(6, 1), (7, 20)];
+const RUN: [(usize, usize); 2] = [(5, 1), (6, 20)];
 /// Name, unit, and the target against dockerd.
-const ROWS: [(&str, &str, Option<f64>); 8] = [
-    ("memory at rest (PSS)", "MiB", Some(0.75)),
+const ROWS: [(&str, &str, Option<f64>); 7] = [
     ("1 replica runs", "s", Some(0.5)),
     ("10 replicas run", "s", Some(0.5)),
     ("50 replicas run", "s", Some(0.5)),
@@ -58,14 +54,12 @@ pub(crate) fn measure(
         manager,
     })?;
     lab.host_mut(1).spawn_agent()?;
-    let daemon = Dockerd::start(lab.host(2), dockerd, lab.registry())?;
+    let _daemon = Dockerd::start(lab.host(2), dockerd, lab.registry())?;
     let image = pinned(lab.host(1), &lab.web_image())?;
     let directory = lab.directory();
-    let ours = ["swarm-agent", "swarm-manager", "containerd"].map(|name| (name, directory));
-    let theirs = ["dockerd", "containerd"].map(|name| (name, daemon.directory.as_path()));
     let engines = [
-        Engine::start(lab.host(1), &image, &ours, Some(&daemon.directory))?,
-        Engine::start(lab.host(2), &image, &theirs, None)?,
+        Engine::start(lab.host(1), &image)?,
+        Engine::start(lab.host(2), &image)?,
     ];
     let floor = Floor::new(&lab, &image)?;
     let mut log_shims = Vec::new();
@@ -159,38 +153,15 @@ fn pinned(host: &Host, image: &str) -> anyhow::Result<String> {
 struct Engine<'a> {
     host: &'a Host,
     image: String,
-    processes: Vec<i32>,
 }
 
 impl<'a> Engine<'a> {
-    /// Makes a swarm, and pulls the image by running it once. `programs` are those whose memory
-    /// counts, each with the directory of its files.
-    fn start(
-        host: &'a Host,
-        image: &str,
-        programs: &[(&str, &Path)],
-        without: Option<&Path>,
-    ) -> anyhow::Result<Self> {
+    /// Makes a swarm, and pulls the image by running it once.
+    fn start(host: &'a Host, image: &str) -> anyhow::Result<Self> {
         host.docker(&["swarm", "init", "--advertise-addr", &host.ip().to_string()])?;
-        let mut processes = Vec::new();
-        for (name, directory) in programs {
-            let found = of_binary(name, directory)?;
-            let found = found.iter().filter(|row| {
-                let names = |path: &Path| {
-                    row.arguments
-                        .iter()
-                        .any(|word| word.contains(&path.display().to_string()))
-                };
-                !without.is_some_and(names)
-            });
-            let found: Vec<i32> = found.map(|row| row.pid).collect();
-            ensure!(!found.is_empty(), "{name} does not run");
-            processes.extend(found);
-        }
         let engine = Self {
             host,
             image: image.to_owned(),
-            processes,
         };
         engine.create(1)?;
         engine.remove()?;
@@ -203,7 +174,6 @@ impl<'a> Engine<'a> {
         &self,
         with_fifty: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<[f64; ROWS.len()]> {
-        let memory = self.memory_mib()?;
         let one = self.create(1)?;
         self.remove()?;
         let ten = self.create(10)?;
@@ -225,7 +195,7 @@ impl<'a> Engine<'a> {
         let rolled = start.elapsed().as_secs_f64();
         self.remove()?;
         let [alone, together] = RUN.map(|(_, containers)| self.run_true(containers));
-        Ok([memory, one, ten, fifty, stop, rolled, alone?, together?])
+        Ok([one, ten, fifty, stop, rolled, alone?, together?])
     }
 
     /// Returns how many seconds so many `docker run --rm IMAGE true` took at once.
@@ -233,15 +203,6 @@ impl<'a> Engine<'a> {
         at_once(containers, |_| {
             self.host.docker(&["run", "--rm", &self.image, "true"])
         })
-    }
-
-    #[expect(clippy::cast_precision_loss, reason = "far below 2^52 KiB")]
-    #[expect(clippy::disallowed_methods, reason = "the rest is what is measured")]
-    fn memory_mib(&self) -> anyhow::Result<f64> {
-        thread::sleep(REST);
-        let sizes = self.processes.iter().map(|pid| pss_kib(*pid));
-        let kib: u64 = sizes.sum::<anyhow::Result<u64>>()?;
-        Ok(kib as f64 / 1024.0)
     }
 
     /// Creates the service. Returns how many seconds it took until all of its tasks ran.

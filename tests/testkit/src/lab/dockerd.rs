@@ -16,10 +16,11 @@ use super::{Host, Lab};
 use crate::{processes, wait};
 
 /// Arguments: dockerd's binary, the directory for its files, its socket, the registry, and the
-/// name of its host.
+/// name of its host. A containerd beside the binary takes precedence.
 const SCRIPT: &str = r#"
 mount -t tmpfs run /run
 echo "$5" >/proc/sys/kernel/hostname
+PATH=${1%/*}:$PATH
 exec "$1" --data-root "$2/data" --exec-root "$2/exec" --pidfile "$2/pid" --userland-proxy=false --host "unix://$3" --insecure-registry "$4" --registry-mirror "http://$4"
 "#;
 

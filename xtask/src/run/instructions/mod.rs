@@ -22,9 +22,6 @@ pub(super) struct Options {
     /// Count with the two binaries in this directory, instead of building them (ipvs)
     #[arg(long, value_name = "DIRECTORY")]
     pub(super) binaries: Option<PathBuf>,
-    /// Count only these rows (ipvs)
-    #[arg(long, value_name = "PATH|MODE|PATH/MODE", value_delimiter = ',')]
-    rows: Vec<String>,
     /// Count no baseline (ipvs)
     #[arg(long)]
     ours: bool,
@@ -36,11 +33,12 @@ pub(super) struct Options {
 /// Counts and prints the rows. In the file `json` they follow `earlier`.
 pub(super) fn run(
     options: &Options,
+    rows: &[String],
     binaries: &Binaries,
     json: Option<&Path>,
     earlier: &str,
 ) -> Result<()> {
-    let rows = rows::selected(&options.rows, !options.ours)?;
+    let rows = rows::selected(rows, !options.ours)?;
     let console = guest::run(binaries, &script(&rows, options.profile))?;
     let report = Report::new(&rows, &console);
     print!("\n{}", report.text);
