@@ -57,7 +57,7 @@ impl LocalHost {
         self.member.parts().facts.network_id(name)
     }
 
-    /// What this node was last assigned. It has more about a container than containerd does.
+    /// This node's last assignments. They have more about a container than containerd does.
     pub(super) fn assigned(&self) -> Assignments {
         let stored = self.member.parts().state.assignments();
         stored.ok().flatten().unwrap_or_default()

@@ -27,7 +27,7 @@ fn stamp(file: &Metadata) -> Stamp {
 }
 
 impl<T: Clone> Parsed<T> {
-    /// What `parse` has returned for the file that is at `path` now.
+    /// The result of `parse` for the file that is at `path` now.
     pub(super) fn of<E>(
         &self,
         path: &Path,

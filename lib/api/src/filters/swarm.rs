@@ -42,7 +42,7 @@ pub const SERVICES: &[&str] = &["id", "label", "mode", "name", "runtime"];
 #[derive(Clone, Debug)]
 pub struct ServiceFilters {
     filters: Filters,
-    /// Those that a manager can apply.
+    /// The filters that a manager can apply.
     pub selection: ServiceSelection,
 }
 

@@ -26,7 +26,7 @@ use crate::containerd::{Engine, joined, tolerate};
 use crate::spec::ContainerId;
 use crate::{BlobInfo, Error, Image, NewImage};
 
-/// What has been read of a container while it was paused.
+/// A container's changes, as they were read during its pause.
 enum Changes {
     /// An archive that is still to be compressed and stored.
     Packed(File),
